@@ -13,7 +13,7 @@ use crate::{Duty, Error, Heartbeat, Namespace, PAGE, Reports, Roster, Server};
 /// A server that is no member is down after this much silence, if `silence_ms` is longer.
 const REMOVED_SILENCE_MS: u64 = 3_000;
 /// Another process may take over a disk after this much silence.
-const TAKEOVER_MS: u64 = 3_000;
+pub(crate) const TAKEOVER_MS: u64 = 3_000;
 /// Time after its last report for which a disk's process counts as running.
 const RUNNING_MS: u64 = 1_000;
 /// Time for which a process may still report after it has announced a restart.
@@ -40,6 +40,10 @@ struct Process {
     instance: u64,
     address: String,
     available_bytes: u64,
+    /// The instance that reported before this one.
+    predecessor: Option<u64>,
+    /// Whether this process has reported again after another, which is then a copy with its address.
+    has_returned: bool,
 }
 
 impl Monitor {
@@ -152,12 +156,20 @@ impl Monitor {
             // A new leader knows the rival only from the log.
             let is_running =
                 self.processes.contains_key(&id) && self.reports.silent_ms(id) <= RUNNING_MS;
-            return Ok(match is_running {
-                true => DiskAnswer::Duplicate(other.into()),
-                false => DiskAnswer::TakeoverPending,
-            });
+            if !is_running {
+                return Ok(DiskAnswer::TakeoverPending);
+            }
+            let answer = DiskAnswer::Duplicate(other.into());
+            self.reports.note_duplicate(id, instance, address);
+            return Ok(answer);
         }
-        let before = self.processes.insert(id, Process { instance, address, available_bytes });
+        let (predecessor, has_returned) = match self.processes.get(&id) {
+            Some(last) if last.instance == instance => (last.predecessor, last.has_returned),
+            Some(last) => (Some(last.instance), last.predecessor == Some(instance)),
+            None => (None, false),
+        };
+        let process = Process { instance, address, available_bytes, predecessor, has_returned };
+        let before = self.processes.insert(id, process);
         let is_restarting = disk == Some(DiskState::Restarting);
         let is_stopping = is_restarting
             && before.is_some_and(|before| before.instance == instance)
@@ -181,7 +193,7 @@ impl Monitor {
     }
 
     /// The address of another process that serves the report's disk, such as the original of a copied
-    /// directory. A process at the same address has ended, since two cannot listen on one port.
+    /// directory. A process at the same address is taken to have ended, until it reports again.
     fn rival<'a, R: Rules>(&'a self, state: &'a Namespace<R>, report: &Report) -> Option<&'a str> {
         let id = report.id;
         if state.disk_state(id)? == DiskState::Restarting
@@ -191,6 +203,7 @@ impl Monitor {
         }
         let address = match self.processes.get(&id) {
             Some(process) if process.instance == report.instance => return None,
+            Some(process) if process.has_returned => return Some(&process.address),
             Some(process) => &process.address,
             None => &state.servers.get(&id).filter(|server| server.is_up)?.address,
         };

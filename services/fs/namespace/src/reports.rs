@@ -1,6 +1,7 @@
 //! The leader's knowledge of the chunk servers that is not in the log.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
 use alloc::sync::Arc;
 use core::ops::Range;
 
@@ -9,9 +10,21 @@ use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
 
 use crate::leases::Stored;
+use crate::monitor::TAKEOVER_MS;
 use crate::packs::{Losses, is_lost};
 use crate::survey::RUNNING_MS;
 use crate::{Heartbeat, Namespace, Roster};
+
+/// Time for which the refused copy of a disk is reported. It has exited by then.
+const DUPLICATE_REPORTED_MS: u64 = 600_000;
+
+/// A process whose reports were refused, because another serves its disk.
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Duplicate {
+    instance: u64,
+    address: String,
+    refused_ms: Range<u64>,
+}
 
 /// The heartbeats and the [`Roster`] that the current leader has received.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
@@ -36,6 +49,8 @@ pub struct Reports {
     /// Whether a damaged chunk that nobody has read yet counts as lost.
     #[serde(skip)]
     counts_unread: bool,
+    #[serde(skip)]
+    duplicates: BTreeMap<NodeId, Duplicate>,
 }
 
 impl Reports {
@@ -93,6 +108,22 @@ impl Reports {
                 self.unfinished.remove(&server);
             }
         }
+    }
+
+    pub(crate) fn note_duplicate(&mut self, disk: NodeId, instance: u64, address: String) {
+        let known = self.duplicates.get(&disk).filter(|known| known.instance == instance);
+        let refused_ms = known.map_or(self.now_ms, |known| known.refused_ms.start)..self.now_ms;
+        self.duplicates.insert(disk, Duplicate { instance, address, refused_ms });
+    }
+
+    /// The disks of which a copy was recently refused, each with the address that the copy has named.
+    pub fn duplicates(&self) -> impl Iterator<Item = (NodeId, &str)> {
+        self.duplicates.iter().filter_map(|(disk, Duplicate { address, refused_ms, .. })| {
+            // The successor of a killed process is refused too, but only briefly.
+            let is_copy = refused_ms.end - refused_ms.start > TAKEOVER_MS;
+            let is_recent = self.now_ms < refused_ms.end + DUPLICATE_REPORTED_MS;
+            (is_copy && is_recent).then_some((*disk, address.as_str()))
+        })
     }
 
     /// Time since the server's last heartbeat, or since the leader began.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use synod_engine::{ClusterId, NodeId};
 use synod_fs_namespace::disks::{DiskState, Kept, is_disk};
-use synod_fs_namespace::{Affected, Drain, Namespace, Survey};
+use synod_fs_namespace::{Affected, Drain, Namespace, Reports, Survey};
 use synod_http::backup::external::ExternalData;
 use synod_http::{AnnouncedPort, Lifecycle, Page, Setup};
 use synod_io::sync::lock;
@@ -71,6 +71,9 @@ impl Lifecycle for FileLifecycle {
             add_chunk_health(&mut health, &survey);
             add_server_health(&mut health, &survey);
             add_disk_health(&mut health, &survey, &lock(&self.master.stalls).stuck());
+        }
+        if let Ok((_, reports)) = self.master.inspect().await {
+            add_duplicates(&mut health, &reports);
         }
         let outdated = self.master.callers.outdated_disks();
         if !outdated.is_empty() {
@@ -338,6 +341,19 @@ fn add_disk_health(health: &mut Health, survey: &Survey, stuck: &[NodeId]) {
     health.gauge("disks_down", "Disks that are unexpectedly silent.", down.len() as u64);
     health.gauge("disks_full", "Disks that take no chunks.", full.len() as u64);
     health.gauge("disks_draining", "Disks that are drained or draining.", draining as u64);
+}
+
+fn add_duplicates(health: &mut Health, reports: &Reports) {
+    health.problems.extend(reports.duplicates().map(|(disk, address)| {
+        Problem::warning(
+            "disk_duplicated",
+            format!(
+                "a copy of disk {} was refused in the last 10 minutes; it named the address {address}",
+                disk.0
+            ),
+            "delete the copied directory, and join its machine anew",
+        )
+    }));
 }
 
 fn departure(node: NodeId, drain: &Drain, starting: Option<NodeId>) -> Departure {

@@ -142,6 +142,8 @@ async fn a_copied_disk_and_a_disk_of_another_cluster_are_refused_unchanged() {
         assert_eq!(id(at, "copy"), id(&cluster, "disk"));
     }
     assert!([&cluster, &other].map(chunks) == before);
+    let doctor = cluster.synod_with_long_timeout(&["doctor"]);
+    assert!(doctor.out.contains("a copy of disk"), "{doctor:?}");
     assert_eq!(read(&client, "/f").await.unwrap(), b"contents");
 }
 

@@ -141,6 +141,23 @@ fn a_copy_of_a_disk_is_refused_until_the_original_is_silent() {
     leader.running.insert(ids[0]);
     leader.run(4);
     assert_eq!(leader.space().servers[&ids[0]].server.address, "elsewhere:1");
+    assert_eq!(leader.reports().duplicates().count(), 0, "a move is no copy");
+}
+
+#[test]
+fn a_copy_of_a_disk_is_refused_and_named_even_with_the_address_of_the_original() {
+    let (mut leader, ids) = four_disks();
+    let original = leader.processes[&ids[0]].instance;
+    let mut answers = Vec::new();
+    for _ in 0..6 {
+        leader.processes.get_mut(&ids[0]).unwrap().instance = original + 1;
+        answers.push(leader.report(ids[0]));
+        leader.processes.get_mut(&ids[0]).unwrap().instance = original;
+        leader.run(1);
+    }
+    // The first report looks like that of a restart.
+    assert!(answers[1..].iter().all(|answer| matches!(answer, Ok(DiskAnswer::Duplicate(_)))));
+    assert_eq!(Vec::from_iter(leader.reports().duplicates().map(|(id, _)| id)), [ids[0]]);
 }
 
 #[test]
