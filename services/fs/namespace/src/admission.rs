@@ -48,6 +48,7 @@ impl Op {
             Self::Object(op) => matches!(
                 **op,
                 ObjectOp::Remove(..)
+                    | ObjectOp::RemoveAndHide(..)
                     | ObjectOp::RemoveBucket(_)
                     | ObjectOp::AbortUpload(..)
                     | ObjectOp::Discard(_)

@@ -126,6 +126,7 @@ impl ObjectOp {
             | Self::RemoveBucket(_)
             | Self::Discard(_)
             | Self::Remove(..)
+            | Self::RemoveAndHide(..)
             | Self::AbortUpload(..) => 0,
         }
     }

@@ -150,6 +150,9 @@ pub enum ObjectOp {
     PutPart(Key, u64, u16, InodeId, Attributes),
     /// Ends an upload, and frees its parts: nothing.
     AbortUpload(Key, u64),
+    /// Like [`Remove`](Self::Remove), but a folder that becomes empty is not listed as a key. From
+    /// feature level 8 on, the server writes this to the log in place of `Remove`.
+    RemoveAndHide(Key, Vec<Condition>),
 }
 
 /// A page of a listing.
@@ -309,7 +312,7 @@ impl<R: Rules> Namespace<R> {
             }
             ObjectQuery::Get(key, with_contents) => {
                 let bucket = self.bucket(&key.bucket)?;
-                let found = self.find_object(bucket, &key.name);
+                let found = self.find_object(bucket, &key.name).filter(|id| !self.is_hidden(*id));
                 let object = found.map(|id| Box::new(self.object(key, id, *with_contents)));
                 // The bucket's attributes decide who may read, as of the same instant as the object.
                 ObjectAnswer::Get(self.object_attributes(bucket), object)

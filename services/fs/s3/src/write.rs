@@ -287,13 +287,15 @@ impl Gateway {
         Err(s3_error!(ServiceUnavailable, "the source keeps changing; nothing was copied"))
     }
 
-    /// The checksums of the source. Only one with another algorithm needs its contents.
-    async fn sums_of_copy(&self, object: &Object, algorithm: Option<Algorithm>) -> S3Result<Sums> {
+    /// The checksums of a copy. Its contents are read only if the source lacks a checksum of them.
+    async fn sums_of_copy(&self, object: &Object, wanted: Option<Algorithm>) -> S3Result<Sums> {
         let sums = Sums::of(&object.attributes);
-        let Some(algorithm) = algorithm
-            .filter(|wanted| sums.whole.as_ref().is_none_or(|sum| sum.algorithm != *wanted))
-        else {
-            return Ok(sums);
+        let algorithm = match (&sums.whole, wanted) {
+            // A copy is made in one piece, so a checksum of the parts' checksums does not describe it.
+            (Some(sum), _) if sum.of_parts.is_some() => wanted.unwrap_or(sum.algorithm),
+            (Some(sum), Some(wanted)) if sum.algorithm == wanted => return Ok(sums),
+            (_, Some(wanted)) => wanted,
+            (_, None) => return Ok(sums),
         };
 
         let mut pieces = self.contents(object.clone(), 0..object.summary.size, None).await?;

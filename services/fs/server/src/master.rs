@@ -16,7 +16,8 @@ use synod_consensus::{Outcome, Refusal, Role, StateMachine};
 use synod_engine::NodeId;
 use synod_fs_client::wire::Declined;
 use synod_fs_namespace::disks::{DiskAnswer, DiskCommand, DiskQuery, is_disk};
-use synod_fs_namespace::inode::{InodeAnswer, InodeQuery};
+use synod_fs_namespace::inode::{InodeAnswer, InodeQuery, Op};
+use synod_fs_namespace::objects::ObjectOp;
 use synod_fs_namespace::{
     Answer, Command, Done, Drain, Entry, Error, Heartbeat, Namespace, Query, Reports, Response,
     Roster, Survey,
@@ -118,6 +119,18 @@ impl Master {
             return Ok(Err(Error::BadPath));
         }
         let _turn = crate::removal::admit(self, &mut command).await?;
+        if let Command::Inode(_, _, Op::Object(op)) = &mut command
+            && let ObjectOp::Remove(key, conditions) | ObjectOp::RemoveAndHide(key, conditions) =
+                &**op
+        {
+            // An older member could not apply the newer command, whichever a client has sent.
+            let level = lock(&self.cluster_state).as_ref().map(|cluster| cluster.level);
+            let remove = match level >= Some(FeatureLevel::APPS) {
+                true => ObjectOp::RemoveAndHide,
+                false => ObjectOp::Remove,
+            };
+            **op = remove(key.clone(), conditions.clone());
+        }
 
         // The time travels in the entry, so that every node records the same one. The state does
         // not remember a request that met a reservation, so its id can be proposed again.

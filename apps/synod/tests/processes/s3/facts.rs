@@ -299,13 +299,18 @@ async fn a_rule_spares_folders_and_the_duplicates_of_its_bucket() {
     let keys = async |bucket: &str| {
         elements(&site.s3.done(&format!("GET /{bucket}")).await.body, "Key").join(" ")
     };
+    let directories = |bucket: &str| {
+        let (_, listed) = site.shell(&format!("synod fs ls /buckets/{bucket}"));
+        (listed.contains("folder"), listed.contains("prefix"))
+    };
     for bucket in ["snapshot", "restored"] {
         assert_eq!(site.s3.send(&format!("GET /{bucket}?lifecycle="), &[]).await.status, 404);
         assert!(!site.is_public(bucket).await);
         for key in ["folder/f", "prefix/f"] {
             site.s3.done(&format!("DELETE /{bucket}/{key}")).await;
         }
-        assert_eq!(keys(bucket).await, "folder/", "{bucket}");
+        assert_eq!(keys(bucket).await, "", "{bucket}");
+        assert_eq!(directories(bucket), (true, false), "{bucket}");
     }
 
     // The second round shows that the empty folder has been seen by a round.
@@ -315,7 +320,8 @@ async fn a_rule_spares_folders_and_the_duplicates_of_its_bucket() {
         until("the files expire", async || (!keys("box").await.contains("last")).then_some(()))
             .await;
     }
-    until("the folder is left", async || (keys("box").await == "folder/").then_some(())).await;
+    until("no key is left", async || keys("box").await.is_empty().then_some(())).await;
+    assert_eq!(directories("box"), (true, false));
 }
 
 #[tokio::test]

@@ -238,3 +238,28 @@ async fn a_backup_is_restored_into_the_buckets_of_the_settings() {
     assert_eq!(restored.code, Some(0), "{restored:?}");
     assert_eq!(s3.done("GET /box/k").await.header("x-amz-meta-colour"), "red");
 }
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn the_copy_of_an_object_with_parts_has_the_checksum_of_its_contents() {
+    // The CRC32 of `hello`.
+    const SUM: &str = "NhCmhg==";
+    let (_cluster, s3) = start(1, "").await;
+    let algorithm = ("x-amz-checksum-algorithm", "CRC32");
+    let begun = s3.send("POST /box/k?uploads=", &[algorithm]).await.body;
+    let id = elements(&begun, "UploadId")[0];
+    let put = format!("PUT /box/k?partNumber=1&uploadId={id} hello");
+    let stored = s3.send(&put, &[("x-amz-checksum-crc32", SUM)]).await;
+    let part = format!(
+        "<PartNumber>1</PartNumber><ETag>{}</ETag><ChecksumCRC32>{SUM}</ChecksumCRC32>",
+        stored.header("etag")
+    );
+    let parts = format!("<CompleteMultipartUpload><Part>{part}</Part></CompleteMultipartUpload>");
+    let completed = s3.done(&format!("POST /box/k?uploadId={id} {parts}")).await.body;
+    assert!(elements(&completed, "ChecksumCRC32")[0].ends_with("-1"));
+
+    let source = ("x-amz-copy-source", "/box/k");
+    for headers in [&[source][..], &[algorithm, source]] {
+        assert_eq!(elements(&s3.send("PUT /box/copy", headers).await.body, "ChecksumCRC32"), [SUM]);
+    }
+}

@@ -32,7 +32,12 @@ impl<R: Rules> Namespace<R> {
             ObjectOp::Put(put) => return self.put(*put),
             ObjectOp::RemoveBucket(path) => self.remove_bucket(&path)?,
             ObjectOp::Discard(id) => self.discard_draft(id),
-            ObjectOp::Remove(key, conditions) => self.remove_object(&key, &conditions)?,
+            ObjectOp::Remove(key, conditions) => drop(self.remove_object(&key, &conditions)?),
+            ObjectOp::RemoveAndHide(key, conditions) => {
+                if let Some(folder) = self.remove_object(&key, &conditions)? {
+                    self.hide(folder);
+                }
+            }
             ObjectOp::SetAttribute(key, name, value) => {
                 let found = self.find_object(self.bucket(&key.bucket)?, &key.name);
                 self.set_attribute(found.ok_or(Error::NotFound)?, name, value, None)?;
@@ -156,6 +161,7 @@ impl<R: Rules> Namespace<R> {
         object: Option<InodeId>,
         conditions: &[Condition],
     ) -> Result<(), InodeError> {
+        let object = object.filter(|id| !self.is_hidden(*id));
         for condition in conditions {
             let holds = match (condition, object) {
                 (Condition::Absent | Condition::Lacks(_), None) => true,
@@ -289,15 +295,19 @@ impl<R: Rules> Namespace<R> {
         inner.unwrap_or(directory)
     }
 
-    fn remove_object(&mut self, key: &Key, conditions: &[Condition]) -> Result<(), InodeError> {
-        let (way, Some(old)) = self.check_key(key)? else { return Ok(()) };
+    /// Returns the folder that is left empty, if any.
+    fn remove_object(
+        &mut self,
+        key: &Key,
+        conditions: &[Condition],
+    ) -> Result<Option<InodeId>, InodeError> {
+        let (way, Some(old)) = self.check_key(key)? else { return Ok(None) };
         self.check_conditions(key, Some(old), conditions)?;
         let directory = *way.last().expect("the way begins at the bucket");
         let last = split(&key.name).1;
         let deepest = self.remove_files(directory, last, Remover::Object);
         // A lifecycle rule expires only the empty object that marks a folder, and not the folder.
         let is_expiry = conditions.iter().any(|asked| matches!(asked, Condition::StoredBy(_)));
-        self.prune(way[0], deepest, (last.is_empty() && !is_expiry).then_some(directory));
-        Ok(())
+        Ok(self.prune(way[0], deepest, (last.is_empty() && !is_expiry).then_some(directory)))
     }
 }

@@ -1,5 +1,6 @@
 //! The directories of a bucket. A *prefix* was made for a key, and ends with its last key. Every
 //! other directory is a *folder*: it has an owner and a mode that somebody chose, so it stays.
+//! If S3 has deleted its last key, the folder is *hidden*: only the clients of files see it.
 
 use alloc::string::String;
 
@@ -15,6 +16,10 @@ use crate::{Access, InodeId, Namespace};
 /// and it takes no memory. It is not 0, which HDFS reports for every directory and `distcp -p` copies.
 const PREFIX_ACCESSED_MS: u64 = 3;
 const PREFIX_MODE: u16 = 0o755;
+/// The time of access that marks a folder which S3 has emptied.
+const HIDDEN_ACCESSED_MS: u64 = 4;
+/// Maximum number of directories that a listing searches for a key below one common prefix.
+const MAX_SEARCHED: usize = 10_000;
 
 impl<R: Rules> Namespace<R> {
     pub(crate) fn add_prefix(&mut self, entry: EntryName<'_>, owner: &str) -> InodeId {
@@ -48,6 +53,24 @@ impl<R: Rules> Namespace<R> {
         }
         // A row shows that the directory is not an older program's. This time ages nothing.
         self.arrivals.entry(id).or_insert(0);
+    }
+
+    /// Keeps an empty folder from appearing as a key that no S3 client has stored.
+    pub(super) fn hide(&mut self, folder: InodeId) {
+        self.inodes[&folder].accessed_ms = HIDDEN_ACCESSED_MS;
+    }
+
+    pub(super) fn is_hidden(&self, id: InodeId) -> bool {
+        let inode = &self.inodes[&id];
+        inode.is_directory() && inode.size == 0 && inode.accessed_ms == HIDDEN_ACCESSED_MS
+    }
+
+    /// Whether all branches of a tree end in hidden folders. A very large tree may get `false`.
+    pub(super) fn is_all_hidden(&self, root: InodeId) -> bool {
+        self.subtree(root).enumerate().all(|(count, id)| {
+            let inode = &self.inodes[&id];
+            count < MAX_SEARCHED && (inode.is_directory() && inode.size > 0 || self.is_hidden(id))
+        })
     }
 
     /// Makes the missing directories with these names, and returns the last.
@@ -102,25 +125,25 @@ impl<R: Rules> Namespace<R> {
     }
 
     /// Removes `directory` and those above it while they are empty prefixes. A folder goes only if
-    /// it is `named` by the deleted key, and then to the trash.
+    /// it is `named` by the deleted key, and then to the trash. Returns the empty folder that stays.
     pub(super) fn prune(
         &mut self,
         bucket: InodeId,
         mut directory: InodeId,
         named: Option<InodeId>,
-    ) {
-        // A quota is an operator's setting, and must outlast the keys below it.
-        while directory != bucket
-            && self.children(directory, "").next().is_none()
-            && !self.quotas.contains_key(&directory)
-        {
+    ) -> Option<InodeId> {
+        while directory != bucket && self.children(directory, "").next().is_none() {
+            // A quota is an operator's setting, and must outlast the keys below it.
+            if self.quotas.contains_key(&directory) {
+                return Some(directory);
+            }
             let (parent, name) = self.parents[&directory].clone();
             if !self.has_level_6 || self.is_prefix(directory) {
                 self.delete_entry((parent, &name), directory, None);
             } else if named == Some(directory) {
                 self.remove_recorded((parent, &name), directory, Remover::Object);
             } else {
-                return;
+                return Some(directory);
             }
             directory = parent;
 
@@ -132,6 +155,7 @@ impl<R: Rules> Namespace<R> {
                 self.attach((parent, &name), file);
             }
         }
+        None
     }
 
     /// Whether a bucket may be removed. S3 clients empty it by deleting the keys of one listing,

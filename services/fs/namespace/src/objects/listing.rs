@@ -108,7 +108,7 @@ impl<'a, R: Rules> Merge<'a, R> {
         let role = match (self.state.kind(id), stream.has_labels) {
             (Kind::File, false) => Role::PlainFile,
             (Kind::File, true) => Role::OtherObject,
-            (Kind::Directory, true) => Role::Directory,
+            (Kind::Directory, true) if !self.state.is_hidden(id) => Role::Directory,
             _ => Role::Skipped,
         };
         self.heap.push(Reverse(([&stream.base, text].concat(), role, id, Some(index))));
@@ -168,7 +168,7 @@ impl<R: Rules> Namespace<R> {
         {
             let last = entries.last().map_or(&page.after, |(last, _)| last).as_str();
             let entry = match (page.common_prefix(&key), role) {
-                (Some(common), _) => {
+                (Some(common), _) if !self.is_all_hidden(id) => {
                     // All keys with this prefix are passed in one step. A directory has not been
                     // opened yet, so nothing of it is left in the merge.
                     let beyond = [common, "\u{10ffff}"].concat();
@@ -188,7 +188,7 @@ impl<R: Rules> Namespace<R> {
                 (None, _) if skipped >= MAX_SKIPPED && role == Role::Skipped => {
                     return ObjectAnswer::List(entries, Some(key));
                 }
-                (None, _) => {
+                _ => {
                     skipped += 1;
                     continue;
                 }

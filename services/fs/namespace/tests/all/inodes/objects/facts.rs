@@ -365,6 +365,30 @@ fn folders_outlast_their_keys_and_prefixes_do_not() {
 }
 
 #[test]
+fn a_folder_that_s3_has_emptied_stays_and_is_no_key() {
+    let mut master = Master::at_level_6();
+    master.store("prefix/f");
+    for folder in ["/a/tree/x/y", "/a/tree/z", "/a/tree/empty", "/a/prefix/folder"] {
+        master.mkdir(folder, 0o700);
+    }
+    ["tree/x/y/f", "tree/z/f", "prefix/folder/f"].into_iter().for_each(|name| master.store(name));
+    for name in master.list("", "") {
+        master.object(ObjectOp::RemoveAndHide(key(&name), Vec::new())).unwrap();
+    }
+
+    for (prefix, delimiter) in [("", ""), ("", "/"), ("tree/", "/"), ("tree/z/", ""), ("", "z")] {
+        assert_eq!(master.list(prefix, delimiter), [""; 0], "{prefix} with {delimiter}");
+    }
+    let found = master.ask_objects(ObjectQuery::Get(key("tree/z/"), false));
+    assert!(matches!(found, Some(ObjectAnswer::Get(_, None))));
+    assert_eq!(master.owner("/a/tree/x/y"), ("bob".into(), None, 0o700));
+
+    master.store("tree/z/again");
+    assert_eq!(master.list("", "/"), ["tree/"]);
+    assert_eq!(master.list("tree/", "/"), ["tree/z/"]);
+}
+
+#[test]
 fn a_folder_that_was_deleted_by_its_key_returns_with_its_owner_and_mode() {
     for undeleted in ["/a", "/a/d", "/a/d/p/f"] {
         let mut master = Master::at_level_6();
