@@ -24,6 +24,7 @@ use rustix::process::{
     Gid, Resource, Rlimit, Uid, chdir, geteuid, getpid, getrlimit, setrlimit, setsid,
 };
 use rustix::stdio::{stderr, stdin, stdout};
+use synod_tls::Connector;
 
 use crate::system;
 
@@ -36,6 +37,14 @@ pub const SHIPPED_FOLDER: &str = "/tmp/shipped";
 const FIRST_UID: u32 = 0x7000_0000;
 /// Maximum number of processes and threads of a program.
 const MAX_PROCESSES: u64 = 4_096;
+
+/// Whether programs must be kept from this machine's key unless an operator decides otherwise. That
+/// holds on a cluster from `synod init`, whose machines keep a roster beside their authorities.
+#[must_use]
+pub fn is_required() -> bool {
+    let mut files = Connector::current().environment().into_iter();
+    files.any(|(name, path)| name == "SYNOD_CA" && path.with_file_name("roster.json").exists())
+}
 
 /// Checks that this process can isolate programs, by running one.
 ///

@@ -64,7 +64,7 @@ pub fn mount_passage(chain: &[CString]) -> io::Result<()> {
         mkdir(dir.as_c_str(), Mode::empty())?;
         chmod(dir.as_c_str(), Mode::from_raw_mode(0o755))?;
     }
-    mount(c".", target, c"", libc::MS_BIND, c"")
+    bind(c".", target)
 }
 
 /// Makes the next child of the calling thread the first process of a new PID namespace.

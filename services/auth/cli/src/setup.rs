@@ -9,6 +9,7 @@
 //! | `address` | finds the machine's address |
 //! | `admission` | verifies the cluster, and uses a token |
 //! | `launch`, `systemd` | start the node |
+//! | `runners` | installs the units that run apps and jobs |
 //! | `enrol`, `membership` | the steps by which `join` makes a machine a member; `join` has the overview |
 //! | `task_settings` | passes the cluster's `tasks.toml` on |
 //! | `worker` | runs a storage node or an agent, and renews its certificate |
@@ -22,6 +23,7 @@ pub(crate) mod init;
 pub(crate) mod join;
 pub(crate) mod launch;
 mod membership;
+mod runners;
 mod systemd;
 mod task_settings;
 mod worker;

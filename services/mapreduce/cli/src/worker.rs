@@ -103,7 +103,7 @@ pub(crate) fn run(place: &PlaceArgs, args: &WorkerArgs) -> Result<Exit> {
             info.address
         );
         if let Some(why) = worker.why_not_isolated() {
-            note!("programs run as this worker's user, because {why}");
+            note!("this worker cannot isolate programs, because {why}");
         }
         tls.iter().cloned().for_each(|tls| drop(tokio::spawn(reload(tls))));
         let ended = worker.run(stop.requested()).await;

@@ -51,6 +51,8 @@ pub struct Confinement {
     /// The reason why programs run as the worker's user, as a clause about the worker. With `None`,
     /// the process is the first of a PID namespace, and isolates them.
     pub why_not_isolated: Option<String>,
+    /// Whether the worker runs no program unless it isolates it.
+    pub needs_isolation: bool,
     /// The paths that isolated programs must not see.
     pub hidden: Vec<OsString>,
     /// Maximum memory of the process and its programs together.

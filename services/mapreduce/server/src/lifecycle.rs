@@ -76,13 +76,19 @@ impl Lifecycle for JobsLifecycle {
             Problem::error("worker_fails", what, "the node tries again every ten seconds")
         }));
         health.problems.extend(self.why_not_isolated.get().map(|why| {
-            let what = format!(
-                "jobs are not isolated on node {}, because {why}: their programs can read the \
-                 node's data and key",
-                self.front.me.0
+            let (effect, remedy) = match synod_sandbox::isolation::is_required() {
+                true => ("it refuses their programs", "run `synod join` there as root"),
+                false => (
+                    "their programs can read the node's data and key",
+                    "run the unit synod-job-worker.service",
+                ),
+            };
+            let node = self.front.me.0;
+            let what = format!("jobs are not isolated on node {node}, because {why}: {effect}");
+            let advice = format!(
+                "{remedy}, and set `worker = false` in the node's jobs.toml; `switch_user = false` \
+                 there accepts the risk"
             );
-            let advice = "run the unit synod-job-worker.service, and set `worker = false` in the \
-                          node's jobs.toml; `switch_user = false` there accepts the risk";
             Problem::warning("not_isolated", what, advice)
         }));
         health.problems.extend(self.front.run().and_then(|run| run.names.problem()));

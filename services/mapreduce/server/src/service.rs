@@ -152,7 +152,7 @@ async fn run_worker(
             Ok(worker) => {
                 *lock(error) = None;
                 if let Some(why) = worker.why_not_isolated() {
-                    tracing::info!("the programs of jobs run as this node's user, because {why}");
+                    tracing::info!("this node cannot isolate the programs of jobs, because {why}");
                     if options.switch_user {
                         why_not_isolated.get_or_init(|| why.into());
                     }

@@ -14,13 +14,14 @@ use synod_runtime::DiskReserve;
 use synod_tasks_core::routes::{CONFIRM_ATTRIBUTE, SECRET_ATTRIBUTE};
 use synod_tasks_core::{
     AgentInfo, NODE_ATTRIBUTES, Policy, Resource, VOLUMES_ATTRIBUTE, check_name, node_attributes,
+    own_user,
 };
 
 use crate::capacity::Capacity;
 use crate::cgroups::Cgroups;
-use crate::{FileSettings, Placement, sandbox, volume};
+use crate::{FileSettings, Placement, sandbox, user, volume};
 
-const FILE: &str = "tasks.toml";
+pub(crate) const FILE: &str = "tasks.toml";
 const MAX_FILE_BYTES: usize = 64 << 10;
 const MAX_ENTRIES: usize = 32;
 /// Distance of the default port of DNS from the node's client port: 8600 beside 7101.
@@ -280,7 +281,11 @@ impl Config {
             .map(|(node, incarnation)| node_attributes(NodeId(node), Incarnation(incarnation)));
         // A master of 0.1.5 gives no task with a user to an agent whose isolation lacks the word "users".
         let can_switch = self.agent.switch_user && rustix::process::geteuid().is_root();
-        let users = if can_switch { "users" } else { "not users" };
+        let users = match can_switch {
+            true if user::can_assume_app_users() => format!("users, {}", own_user::ISOLATION),
+            true => "users".into(),
+            false => "not users".into(),
+        };
         Ok(AgentInfo {
             hostname: hostname.into(),
             resources: scalars.chain([Resource::ports(first.into(), last.into())]).collect(),

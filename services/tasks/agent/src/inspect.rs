@@ -1,7 +1,9 @@
 //! Operations of other processes on an agent's directory: measuring it, and ending a stopped agent's tasks. Both block.
 
 use std::fs::File;
-use std::path::Path;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -11,7 +13,7 @@ use synod_sandbox::process::{Stat, Table};
 use synod_tasks_core::agent::GRACE_MS;
 
 use crate::record::{self, Record};
-use crate::{Config, sandbox, supervisor};
+use crate::{Config, sandbox, supervisor, unit};
 
 const POLL: Duration = Duration::from_millis(20);
 /// Maximum wait for the lock of a supervisor that was killed a moment ago.
@@ -20,6 +22,10 @@ const LOCK_WAIT: Duration = Duration::from_millis(500);
 /// The disk space of the agent in `dir`. The cache and the sandboxes of ended containers are reclaimable.
 #[must_use]
 pub fn disk_usage(dir: &Path) -> DiskUsage {
+    if unit::is_delegated(dir) {
+        let text = std::fs::read(usage_path(dir)).unwrap_or_default();
+        return serde_json::from_slice(&text).unwrap_or_default();
+    }
     let home = supervisor::home(dir);
     let cache_bytes = crate::fetch::cache::size(&home);
     let (mut used_bytes, mut reclaimable_bytes) = (cache_bytes, cache_bytes);
@@ -35,7 +41,18 @@ pub fn disk_usage(dir: &Path) -> DiskUsage {
     DiskUsage::new(used_bytes, reclaimable_bytes)
 }
 
-fn is_running(record: &Record) -> bool {
+/// The file in which the agent of a unit publishes its [`disk_usage`].
+pub(crate) fn usage_path(dir: &Path) -> PathBuf {
+    supervisor::home(dir).join("usage")
+}
+
+pub(crate) fn publish_usage(dir: &Path) -> io::Result<()> {
+    // Overwriting with a text of fixed length needs no free space, and keeps the file's owner.
+    let text = format!("{:100}", serde_json::to_string(&disk_usage(dir))?);
+    File::options().write(true).open(usage_path(dir))?.write_all_at(text.as_bytes(), 0)
+}
+
+pub(crate) fn is_running(record: &Record) -> bool {
     record.process.is_alive() && record.process.is_of_this_boot()
 }
 

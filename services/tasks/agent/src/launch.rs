@@ -8,6 +8,7 @@
 //! task, or null.
 
 use std::fs::{self, Permissions};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io;
 use std::os::unix::fs::{PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
@@ -17,11 +18,12 @@ use serde_json::{Value, json};
 use synod_error::{Context, ErrorMessage, bail};
 use synod_io::random;
 use synod_io::task::spawn_blocking;
-use synod_sandbox::INHERITED_VARIABLES;
 use synod_sandbox::process::Process;
+use synod_sandbox::{INHERITED_VARIABLES, isolation};
 use synod_tasks_client::app_task::AppTask;
 use synod_tasks_client::read::Field;
 use synod_tasks_core::agent::GRACE_MS;
+use synod_tasks_core::own_user::{self, FRAMEWORK_UIDS};
 use synod_tasks_core::{AgentId, BUILT_IN, ExecutorKind, Json, Resources, TaskId};
 use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, Command};
@@ -31,7 +33,8 @@ use crate::executor::RECOVERY;
 use crate::logs::{self, Log};
 use crate::record::{Record, Setup};
 use crate::secrets::{self, Confidential};
-use crate::user::{User, UserNames};
+use crate::uplink::KnownMasters;
+use crate::user::{self, User, UserNames};
 use crate::{sandbox, volume};
 
 const CANNOT_START: &str = "its executor cannot be started";
@@ -100,9 +103,16 @@ impl Launch {
         let task = self.task.as_deref().filter(|_| !is_custom).map(parse).unwrap_or_default();
 
         // Frameworks name users by default. The user of an app is always a person's choice.
+        let unnamed = if is_app { String::new() } else { unnamed_user(&container.framework) };
         let user_names = (machine.switch_user || is_app)
-            .then(|| UserNames::read(&parse(&self.framework), &executor, &task));
-        let user = find_user(machine, user_names.as_ref()).await?;
+            .then(|| UserNames::read(&parse(&self.framework), &executor, &task, &unnamed));
+        let mut user = find_user(machine, user_names.as_ref()).await?;
+        if let Some(User { home, .. }) = &mut user
+            && (home.as_os_str().is_empty() || *home == machine.placement.dir)
+        {
+            // The user has no home, or only the node's directory, which a unit hides.
+            sandbox.clone_into(home);
+        }
 
         let Provided { confidential, volume } = match is_app {
             true => self.provide(machine, sandbox, &task, user.as_ref()).await?,
@@ -147,7 +157,11 @@ impl Launch {
             provided.confidential = Some(confidential);
         }
         if let Some(name) = &app.volume {
-            let linked = volume::prepare(&machine.home, task, owner)
+            let (home, task, owner) = (machine.home.clone(), task.to_owned(), owner.cloned());
+            let prepared = spawn_blocking(move || volume::prepare(&home, &task, owner.as_ref()));
+            let linked = prepared
+                .await
+                .expect("preparing a volume does not panic")
                 .and_then(|path| symlink(&path, sandbox.join(name)).map(|()| path));
             provided.volume = Some(linked.context("its volume cannot be used")?);
         }
@@ -182,18 +196,39 @@ impl Launch {
     }
 }
 
-/// The user as whom the tasks run, unless it is the agent's.
+/// The user of a framework that names none: one of its own, if the cluster and the agent allow.
+fn unnamed_user(framework: &str) -> String {
+    if !isolation::is_required() || !user::can_assume_app_users() {
+        return String::new();
+    }
+    let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(framework);
+    own_user::name(FRAMEWORK_UIDS, hash)
+}
+
+/// The user as whom the tasks run, unless it is that of this process.
 async fn find_user(
     machine: &Machine,
     names: Option<&UserNames>,
 ) -> Result<Option<User>, ErrorMessage> {
-    let name = names.map(|names| names.chosen.clone()).filter(|name| !name.is_empty());
-    let Some(name) = name else { return Ok(None) };
-    let user =
-        spawn_blocking(move || User::find(&name)).await.expect("the lookup does not panic")?;
-    if let Some(User { name, .. }) = &user
-        && !machine.switch_user
+    // The agent of a unit is root only in order to switch, and stands for the node's user.
+    let accounts = machine.placement.accounts.as_ref();
+    let usual = accounts.map_or("", |accounts| &accounts.default);
+    let name = names.map(|names| &*names.chosen).filter(|name| !name.is_empty()).unwrap_or(usual);
+    if name.is_empty() {
+        return Ok(None);
+    }
+    if let Some(accounts) = accounts
+        && name != usual
+        && own_user::uid(name).is_none()
+        && !accounts.others.iter().any(|other| other == name)
     {
+        bail!("it cannot run as the user {name:.64}: synod-agent.service lacks it in --users");
+    }
+
+    let wanted = name.to_owned();
+    let user =
+        spawn_blocking(move || User::find(&wanted)).await.expect("the lookup does not panic")?;
+    if user.is_some() && name != usual && !machine.switch_user {
         bail!("it cannot run as the user {name}: the agent's tasks.toml has `switch_user = false`");
     }
     Ok(user)

@@ -10,6 +10,8 @@
 //!        └─ tasks                   as the requested user
 //! ```
 //!
+//! Beside an unprivileged node, the supervisor runs as root in a [unit](serve_unit) of its own.
+//!
 //! The two inner processes run this same program, with the hidden commands `tasks agent-process`
 //! and `tasks executor`. An agent keeps all its files below one directory:
 //!
@@ -25,6 +27,7 @@
 //! | `pids/ID.*` | the offsets and times of a container's logs, its fetched files, its running commands, its socket, and how it has ended |
 //! | `routes` | the fixed ports and their instances, as the last master reported them |
 //! | `sandboxes/ID/` | a container's working directory, with `stdout` and `stderr` |
+//! | `unit.sock`, `usage` | with a unit: the socket for the node, and the disk space that the agent uses |
 //! | `volumes/APP.INSTANCE/` | the folder that outlives the tasks of an instance |
 
 mod access;
@@ -53,6 +56,7 @@ mod routes;
 mod sandbox;
 mod secrets;
 mod supervisor;
+mod unit;
 mod uplink;
 mod usage;
 mod user;
@@ -65,3 +69,5 @@ pub use fetch::FileSettings;
 pub use inspect::{disk_usage, end_tasks};
 pub use reserve::publish_reserve;
 pub use supervisor::{Ending, Failures, Placement, Stop, Supervisor};
+pub use unit::{Accounts, serve_unit};
+pub use user::own_user_name;

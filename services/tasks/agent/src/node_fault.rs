@@ -19,15 +19,27 @@ fn register(socket: net::UnixStream) -> io::Result<UnixStream> {
     UnixStream::from_std(socket)
 }
 
-/// The supervisor's part: writes each change of `health` to `socket`.
-pub(crate) async fn send(health: &Health, socket: net::UnixStream) -> Infallible {
+/// The current fault of a node.
+pub(crate) type Faults = watch::Receiver<Option<String>>;
+
+/// Publishes each change of `health`.
+pub(crate) async fn follow(health: &Health, faults: watch::Sender<Option<String>>) -> Infallible {
+    loop {
+        let fault = health.failed().await;
+        faults.send_replace(Some(format!("its node does not serve: {fault}")));
+        health.recovered().await;
+        faults.send_replace(None);
+    }
+}
+
+/// The supervisor's part: writes each change of `faults` to `socket`.
+pub(crate) async fn send(faults: &mut Faults, socket: net::UnixStream) -> Infallible {
     let changes = async {
         let mut socket = register(socket)?;
         loop {
-            let fault = health.failed().await;
-            socket.write_all(format!("its node does not serve: {fault}\n").as_bytes()).await?;
-            health.recovered().await;
-            socket.write_all(b"\n").await?;
+            let line = format!("{}\n", faults.borrow_and_update().as_deref().unwrap_or_default());
+            socket.write_all(line.as_bytes()).await?;
+            faults.changed().await.map_err(io::Error::other)?;
         }
     };
 

@@ -14,8 +14,8 @@ use synod_tasks_core::ContainerId;
 use crate::logs;
 use crate::user::{User, UserNames};
 
-const END: &str = "end";
-const COMMANDS: &str = "commands";
+pub(crate) const END: &str = "end";
+pub(crate) const COMMANDS: &str = "commands";
 pub(crate) const FETCHED: &str = "fetched";
 pub(crate) const SOCKET: &str = "exec";
 

@@ -1,6 +1,6 @@
 //! Passes the service's share of the disk from a node to its agent, which is another process.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -13,12 +13,14 @@ use crate::supervisor;
 const STEP_BYTES: u64 = 1 << 20;
 
 /// The file with the number of bytes that the agent in `dir` must leave free.
-fn path(dir: &Path) -> PathBuf {
+pub(crate) fn path(dir: &Path) -> PathBuf {
     supervisor::home(dir).join("kept-bytes")
 }
 
 fn published(dir: &Path) -> Option<u64> {
-    fs::read(path(dir)).ok()?.try_into().ok().map(u64::from_le_bytes)
+    let mut bytes = [0; 8];
+    File::open(path(dir)).ok()?.read_exact_at(&mut bytes, 0).ok()?;
+    Some(u64::from_le_bytes(bytes))
 }
 
 /// Makes the agent in `dir` leave as much free as `reserve` does now. Blocks.
@@ -53,7 +55,7 @@ mod tests {
     #[test]
     fn the_agent_follows_the_reserve_of_its_node() {
         let dir = tempfile::tempdir().unwrap();
-        fs::create_dir(supervisor::home(dir.path())).unwrap();
+        std::fs::create_dir(supervisor::home(dir.path())).unwrap();
         let agent = following(dir.path().into(), 1);
         for (kept_bytes, has_room) in [(u64::MAX, false), (0, true)] {
             publish_reserve(dir.path(), &DiskReserve::new(FreeSpace::default(), kept_bytes))

@@ -1,6 +1,7 @@
 //! Keeps an agent's process running. It holds the executors' port itself, so executors that connect while the agent
 //! starts again wait a moment, and are not refused.
 
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io;
 use std::net::TcpListener;
@@ -16,12 +17,16 @@ use synod_io::file::write_atomically;
 use synod_io::process::{Child, Signal};
 use synod_io::random;
 use synod_io::sync::lock;
+use synod_io::task::next_tick;
 use synod_runtime::{Health, private};
 use synod_tls::{Connector, PlainAccess};
 use tokio::process::Command;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::{Config, node_fault};
+use crate::node_fault::{self, Faults};
+use crate::unit::{self, Accounts, Start};
+use crate::{Config, config};
 
 /// Locked by the supervisor.
 pub(crate) const LOCK: &str = "lock";
@@ -31,7 +36,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(10);
 const SHORT_RUN: Duration = Duration::from_secs(1);
 
 /// The location of an agent and the cluster that it serves.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Placement {
     /// The directory with `tasks.toml`. The agent's own files are in its subdirectory `agent`.
     pub dir: PathBuf,
@@ -49,6 +54,8 @@ pub struct Placement {
     pub reserve_bytes: Option<u64>,
     /// The umask of tasks, if it is not that of the supervisor.
     pub umask: Option<u32>,
+    /// The accounts that tasks may use, if the agent runs as a unit of its own.
+    pub accounts: Option<Accounts>,
 }
 
 impl Placement {
@@ -66,6 +73,7 @@ impl Placement {
             incarnation: None,
             reserve_bytes: None,
             umask,
+            accounts: None,
         }
     }
 
@@ -126,13 +134,20 @@ impl Failures {
 /// Holds an agent's directory and port, and runs its process.
 pub struct Supervisor {
     placement: Placement,
+    /// The variables with which the agent logs in, and decides on its callers.
+    environment: Vec<(String, OsString)>,
+    /// `None` if a unit runs the agent.
+    held: Option<Held>,
+}
+
+struct Held {
     program: PathBuf,
     listener: TcpListener,
     _lock: File,
 }
 
 impl Supervisor {
-    /// Locks the agent's directory and binds its port.
+    /// Locks the agent's directory and binds its port, unless a unit has them.
     ///
     /// # Errors
     /// If the directory cannot be used, or another agent has locked it.
@@ -141,6 +156,17 @@ impl Supervisor {
             return Err(io::Error::other("an agent needs Linux"));
         }
         placement.dir = std::path::absolute(placement.dir)?;
+        let mut environment = Vec::new();
+        for (name, path) in Connector::current().environment() {
+            // A unit has another working directory.
+            environment.push((name.to_owned(), std::path::absolute(path)?.into()));
+        }
+        let callers = PlainAccess::current().settings().environment();
+        environment.extend(callers.map(|(name, value)| (name.to_owned(), value.into())));
+        if unit::is_delegated(&placement.dir) {
+            return Ok(Self { placement, environment, held: None });
+        }
+
         fs::create_dir_all(placement.home())?;
         let lock = File::create(placement.home().join(LOCK))?;
         lock.try_lock().map_err(|_| io::Error::other("another agent uses this directory"))?;
@@ -149,7 +175,11 @@ impl Supervisor {
         }
         let listener = listen(&placement.home().join("port")).await?;
         let program = synod_io::process::own_program()?;
-        Ok(Self { placement, program, listener, _lock: lock })
+        Ok(Self { placement, environment, held: Some(Held { program, listener, _lock: lock }) })
+    }
+
+    pub(crate) fn with_environment(self, environment: Vec<(String, OsString)>) -> Self {
+        Self { environment, ..self }
     }
 
     /// Runs the agent and restarts it whenever it dies, until `stop` completes; then waits for it
@@ -161,13 +191,49 @@ impl Supervisor {
         health: Option<Health>,
         failures: &Failures,
     ) -> Ending {
-        let health = health.unwrap_or_default();
+        let (health, mut stop) = (health.unwrap_or_default(), std::pin::pin!(stop));
+        let (sender, faults) = watch::channel(None);
+        let dir = self.placement.dir.clone();
+        let start = Start {
+            placement: self.placement.clone(),
+            // The settings were checked at the start, and the file is optional.
+            settings: fs::read_to_string(dir.join(config::FILE)).unwrap_or_default(),
+            environment: self.environment.clone(),
+        };
+        let delegated = async {
+            while !unit::is_delegated(&dir) {
+                next_tick(unit::INTERVAL).await;
+            }
+        };
+        let run = async {
+            // Dropping the supervisor kills its agent, and frees the directory. The tasks keep running.
+            tokio::select! {
+                biased;
+                () = delegated => {}
+                ending = self.run_own(&mut stop, faults.clone(), failures) => return ending,
+            }
+            unit::delegate(&start, stop, faults, failures).await;
+            Ending::Stopped
+        };
+        tokio::select! {
+            ending = run => ending,
+            never = node_fault::follow(&health, sender) => match never {},
+        }
+    }
+
+    /// Like [`run`](Self::run), with the agent as a child of this process.
+    pub(crate) async fn run_own(
+        self,
+        stop: impl Future<Output = Stop>,
+        mut faults: Faults,
+        failures: &Failures,
+    ) -> Ending {
         let (mut stop, mut pause) = (std::pin::pin!(stop), MIN_PAUSE);
         loop {
             let begin = Instant::now();
             let ended = match self.start() {
                 Ok((mut child, socket)) => tokio::select! {
-                    never = node_fault::send(&health, socket) => match never {},
+                    never = node_fault::send(&mut faults, socket) => match never {},
                     ended = child.wait() => ended,
                     stop = &mut stop => {
                         self.end(child, stop).await;
@@ -209,17 +275,19 @@ impl Supervisor {
 
     /// Returns the agent, and the socket for the faults of its node.
     fn start(&self) -> io::Result<(Child, UnixStream)> {
+        let Some(Held { program, listener, .. }) = &self.held else {
+            return Err(io::Error::other("its unit has been removed; restart this process"));
+        };
         let (own_end, agent_end) = UnixStream::pair()?;
         // The agent writes to the same log, so it uses the same format.
         let is_json = std::env::args_os().any(|word| word == "json" || word == "--log-format=json");
-        let mut command = Command::new(&self.program);
+        let mut command = Command::new(program);
         command
             .args(is_json.then_some("--log-format=json"))
             .args(["tasks", "agent-process", &std::process::id().to_string()])
             .arg(serde_json::to_string(&self.placement)?)
-            .envs(Connector::current().environment())
-            .envs(PlainAccess::current().settings().environment())
-            .stdin(OwnedFd::from(self.listener.try_clone()?))
+            .envs(self.environment.iter().cloned())
+            .stdin(OwnedFd::from(listener.try_clone()?))
             .stdout(OwnedFd::from(agent_end));
         Ok((Child::spawn(&mut command)?, own_end))
     }

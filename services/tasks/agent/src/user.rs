@@ -7,12 +7,14 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
 
 use rustix::process::{Gid, Uid, chdir, geteuid};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use synod_error::{ErrorMessage, message};
 use synod_sandbox::system;
+use synod_tasks_core::own_user::{self, FRAMEWORK_UIDS};
 
 /// The user names that were requested for a container. An empty name means the agent's user.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -25,8 +27,9 @@ pub(crate) struct UserNames {
 
 impl UserNames {
     /// Reads a `FrameworkInfo`, an `ExecutorInfo`, and the first `TaskInfo` of a built-in executor.
-    pub(crate) fn read(framework: &Value, executor: &Value, task: &Value) -> Self {
-        let default = named_in(&executor["command"]).or(named_in(framework)).unwrap_or_default();
+    /// `unnamed` stands in if none of them names a user.
+    pub(crate) fn read(framework: &Value, executor: &Value, task: &Value, unnamed: &str) -> Self {
+        let default = named_in(&executor["command"]).or(named_in(framework)).unwrap_or(unnamed);
         let chosen = named_in(&task["command"]).unwrap_or(default);
         Self { default: default.into(), chosen: chosen.into() }
     }
@@ -37,14 +40,27 @@ pub(crate) fn named_in(object: &Value) -> Option<&str> {
     object["user"].as_str().filter(|name| !name.is_empty())
 }
 
-/// An account on the agent's machine.
+/// The name of this process's user. The first call blocks.
+pub fn own_user_name() -> &'static str {
+    static NAME: OnceLock<String> = OnceLock::new();
+    NAME.get_or_init(|| output("id", &["-un"]).unwrap_or_default().trim().to_owned())
+}
+
+/// Whether this process may take the uids of apps. A container may lack the right, or map too few uids.
+pub(crate) fn can_assume_app_users() -> bool {
+    let assume = || User::without_account(FRAMEWORK_UIDS.end - 1).assume_in_thread().is_ok();
+    std::thread::spawn(assume).join().expect("the check does not panic")
+}
+
+/// An account on the agent's machine, or the user of an app.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct User {
     pub(crate) name: String,
     pub(crate) uid: u32,
     pub(crate) gid: u32,
     groups: Vec<u32>,
-    home: PathBuf,
+    /// Empty for a user without an account.
+    pub(crate) home: PathBuf,
 }
 
 impl User {
@@ -64,6 +80,10 @@ impl User {
                  `switch_user = false` in its tasks.toml, an agent ignores the users of frameworks"
             )
         };
+        if let Some(uid) = own_user::uid(name) {
+            let user = (own_uid == 0).then(|| Some(Self::without_account(uid)));
+            return user.ok_or_else(|| refusal("the agent does not run as root"));
+        }
         let passwd = fs::read_to_string("/etc/passwd").unwrap_or_default();
         let local = passwd.lines().find(|line| line.split(':').next() == Some(name));
         let entry = local.map(str::to_owned).or_else(|| output("getent", &["passwd", "--", name]));
@@ -79,6 +99,14 @@ impl User {
             .and_then(|text| text.split_whitespace().map(parse_id).collect());
         let groups = groups.ok_or_else(|| refusal("`id -G` cannot list the user's groups"))?;
         Ok(Some(Self { groups, ..user }))
+    }
+
+    fn without_account(uid: u32) -> Self {
+        Self { name: format!("app-{uid}"), uid, gid: uid, groups: Vec::new(), home: PathBuf::new() }
+    }
+
+    pub(crate) fn is_in_group(&self, gid: u32) -> bool {
+        self.gid == gid || self.groups.contains(&gid)
     }
 
     /// Parses a line in the format of `/etc/passwd`.
@@ -120,7 +148,8 @@ impl User {
     }
 
     /// Makes `command` run as this user: in `workdir` if the user may enter it, and otherwise in
-    /// `sandbox`. The process sees nothing of the directory `closed` but the path to `sandbox`.
+    /// `sandbox`. The process sees nothing of the directory `closed` but the path to the agent's folder,
+    /// which has the sandbox and the volume.
     #[expect(unsafe_code, reason = "std sets neither supplementary groups nor mounts")]
     pub(crate) fn apply(
         &self,
@@ -131,7 +160,7 @@ impl User {
     ) -> io::Result<()> {
         let c_path = |path: &Path| CString::new(path.as_os_str().as_bytes());
         let is_hidden = |dir: &&Path| closed.is_some_and(|closed| dir.starts_with(closed));
-        let chain = sandbox.ancestors().take_while(is_hidden).map(c_path);
+        let chain = sandbox.ancestors().skip(2).take_while(is_hidden).map(c_path);
         let mut chain = chain.collect::<Result<Vec<_>, _>>()?;
         chain.reverse();
         let workdir = workdir.filter(|dir| !is_hidden(dir));
@@ -177,7 +206,7 @@ mod tests {
         let command = |user| json!({ "command": { "user": user } });
         for (executor, task, chosen) in [("e", "t", "t"), ("e", "", "e"), ("", "", "f")] {
             let names =
-                UserNames::read(&json!({ "user": "f" }), &command(executor), &command(task));
+                UserNames::read(&json!({ "user": "f" }), &command(executor), &command(task), "");
             assert_eq!(names.chosen, chosen);
         }
     }
@@ -194,7 +223,7 @@ mod tests {
         assert!(
             User::find_as(1234, "root").unwrap_err().to_string().contains("does not run as root")
         );
-        for name in ["no-such-user", "--help", "root:x", "a\0b"] {
+        for name in ["no-such-user", "--help", "root:x", "a\0b", "@app", "@app:0"] {
             assert!(
                 User::find_as(0, name).unwrap_err().to_string().contains("has no such user"),
                 "{name}"

@@ -165,6 +165,12 @@ pub(crate) enum Command {
         /// The agent's directory, with its tasks and tasks.toml
         #[arg(long, default_value = "synod-agent")]
         dir: PathBuf,
+        /// As root: run the agent for this user's node or agent in --dir, as synod-agent.service does
+        #[arg(long = "for", value_name = "USER", conflicts_with_all = ["insecure", "local_users"])]
+        for_user: Option<String>,
+        /// With --for: further accounts that tasks may name
+        #[arg(long, value_name = "USER,...", value_delimiter = ',', requires = "for_user")]
+        users: Vec<String>,
         #[command(flatten)]
         access: synod_cli::access::AccessArgs,
     },

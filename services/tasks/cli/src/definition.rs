@@ -79,7 +79,8 @@ pub(crate) struct Definition {
     /// A folder that outlives an instance's tasks, and binds it to its machine
     #[arg(long, value_name = "NAME", value_parser = volume)]
     pub(crate) volume: Option<String>,
-    /// The user who runs the program [default: the agent's user]
+    /// The account that runs the program, or @app for a user of the app's own [default: @app on a cluster
+    /// from `synod init`, otherwise the agent's user]
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub(crate) user: Option<String>,
     /// A file or archive for the sandbox, where the program then runs; repeatable

@@ -35,7 +35,7 @@ use synod_cli::output::start_logging;
 use synod_cli::target::Target;
 use synod_cli::{LogFormat, block_on, hosting, note};
 use synod_io::process::die_with_parent;
-use synod_tasks_agent::{Config, Ending, Failures, Placement, Supervisor};
+use synod_tasks_agent::{Accounts, Config, Ending, Failures, Placement, Supervisor};
 use synod_tls::Connector;
 
 use args::{Command, Run, TasksArgs};
@@ -119,7 +119,10 @@ async fn dispatch(
         Command::Status { name: Some(name) } => show::status(&mut master()?, &name, json).await,
         Command::Status { name: None } => Ok(show::cluster(&master()?.overview(None).await?, json)),
         Command::Agents => Ok(show::agents(&master()?.overview(None).await?, json)),
-        Command::Agent { dir, access } => {
+        Command::Agent { dir, for_user: Some(default), users, .. } => {
+            run_unit(&dir, Accounts { default, others: users }, log_format).await
+        }
+        Command::Agent { dir, access, .. } => {
             let access = access.install()?;
             let masters = addresses()?;
             if Connector::current().tls().is_none() {
@@ -127,21 +130,7 @@ async fn dispatch(
             }
             supervise(&dir, masters, log_format).await
         }
-        Command::AgentProcess { parent, placement } => {
-            die_with_parent(parent).map_err(|error| Failure::new(Exit::Fatal, error))?;
-            start_logging(log_format, "info")?;
-            let (placement, mut stop) =
-                (serde_json::from_str(&placement).map_err(Failure::usage)?, Stop::listen()?);
-            let served = synod_tasks_agent::serve(placement, stop.requested()).await;
-            const { assert!(Exit::NotDone as i32 == Ending::DUPLICATE_CODE) };
-            match served {
-                Ok(Ending::Stopped) => Ok(Exit::Done),
-                Ok(Ending::Duplicate) => Ok(Exit::NotDone),
-                Err(error) => {
-                    Err(Failure::new(Exit::Data, format!("the agent has stopped: {error}")))
-                }
-            }
-        }
+        Command::AgentProcess { parent, placement } => serve(parent, &placement, log_format).await,
     }
 }
 
@@ -171,6 +160,29 @@ async fn delete(mut master: Master, name: &str, json: bool) -> Result<Exit> {
 async fn scale(mut master: Master, name: &str, instances: u32, json: bool) -> Result<Exit> {
     master.post("scale", &json!({ "name": name, "instances": instances })).await?;
     apps::settle(&mut master, name, json).await
+}
+
+async fn serve(parent: u32, placement: &str, log_format: LogFormat) -> Result<Exit> {
+    die_with_parent(parent).map_err(|error| Failure::new(Exit::Fatal, error))?;
+    start_logging(log_format, "info")?;
+    let placement = serde_json::from_str(placement).map_err(Failure::usage)?;
+    let mut stop = Stop::listen()?;
+    let served = synod_tasks_agent::serve(placement, stop.requested()).await;
+    const { assert!(Exit::NotDone as i32 == Ending::DUPLICATE_CODE) };
+    match served {
+        Ok(Ending::Stopped) => Ok(Exit::Done),
+        Ok(Ending::Duplicate) => Ok(Exit::NotDone),
+        Err(error) => Err(Failure::new(Exit::Data, format!("the agent has stopped: {error}"))),
+    }
+}
+
+async fn run_unit(dir: &Path, accounts: Accounts, log_format: LogFormat) -> Result<Exit> {
+    start_logging(log_format, "info")?;
+    let mut stop = Stop::listen()?;
+    let served = synod_tasks_agent::serve_unit(dir, accounts, stop.requested()).await;
+    served.map(|()| Exit::Done).map_err(|error| {
+        Failure::new(Exit::Data, format!("cannot run the agent in {}: {error}", dir.display()))
+    })
 }
 
 async fn supervise(dir: &Path, masters: Vec<String>, log_format: LogFormat) -> Result<Exit> {

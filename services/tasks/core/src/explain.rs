@@ -36,6 +36,7 @@ pub enum Obstacle {
     Crowded,
     Attribute(Text, Text),
     NoVolumes,
+    NoAppUsers,
     Recovering,
     Quota(Text),
     TooSmall(Resources),
@@ -61,6 +62,10 @@ impl fmt::Display for Obstacle {
             Self::Crowded => "the agent has reached its limit of tasks",
             Self::Attribute(key, value) => return write!(f, "the agent lacks {key}={value}"),
             Self::NoVolumes => "the agent has no folder of volumes",
+            Self::NoAppUsers => {
+                "the agent cannot give the app a user of its own: run `synod join` there as root, \
+                 or name the agent's user in the app's `user`"
+            }
             Self::Recovering => "the role has a quota, and the new master still waits for agents",
             Self::Quota(name) => return write!(f, "the role is at its quota of {name}"),
             Self::TooSmall(lack) => return write!(f, "the agent is too small, by {lack}"),
@@ -130,6 +135,9 @@ impl Cluster {
             app.attributes.iter().find(|(key, value)| info.attributes.get(key) != Some(value));
         if let Some((key, value)) = lacked {
             return Err(Obstacle::Attribute(key.clone(), value.clone()));
+        }
+        if app.has_own_user() && !info.has_app_users() {
+            return Err(Obstacle::NoAppUsers);
         }
         if app.has_volume() && info.home().is_none() {
             return Err(Obstacle::NoVolumes);

@@ -56,6 +56,7 @@ mod message;
 mod naming;
 mod nodes;
 mod options;
+pub mod own_user;
 mod penalties;
 mod registry;
 mod resources;

@@ -16,7 +16,7 @@ use synod_rights::{AUTH, KV, Kind, NODE, Names, Need, Permission, ROOT};
 use synod_tasks_client::app_task::AppTask;
 use synod_tasks_client::files::{DECLARE_ROUTE, DOWNLOAD_ROUTE, PIECE_ROUTE};
 use synod_tasks_client::{exec, link};
-use synod_tasks_core::{BUILT_IN, Cluster, Task};
+use synod_tasks_core::{BUILT_IN, Cluster, Task, own_user};
 
 use crate::request::Answer;
 
@@ -159,16 +159,14 @@ impl Access {
         keys.try_for_each(|key| self.may(Kind::Read.on(KV, Names::One(key))))
     }
 
+    /// The caller's name, if she may change only the apps with a prefix.
+    pub(crate) fn confined_user(&self) -> Option<&str> {
+        self.caller.name().filter(|_| !self.caller.has(Kind::Write.on(SERVICE, Names::All)))
+    }
+
     /// Confines a submitted app to what its submitter may do.
-    ///
-    /// A task of the agent's user can read the node's key. A caller with only a prefix would gain every
-    /// right that way, so her tasks run as the account that has her name.
-    pub(crate) fn confine(&self, app: &mut Value) -> Answer<()> {
-        let Some(name) =
-            self.caller.name().filter(|_| !self.caller.has(Kind::Write.on(SERVICE, Names::All)))
-        else {
-            return Ok(());
-        };
+    pub(crate) fn confine(&self, app: &Value) -> Answer<()> {
+        let Some(name) = self.confined_user() else { return Ok(()) };
         let deny = |what: &str| {
             let why =
                 format!("{what} needs write on all of {SERVICE}, and {name} has only a prefix");
@@ -179,12 +177,11 @@ impl Access {
             return deny("a port below 1024");
         }
 
-        // An app without a command is refused when it is read.
-        let Some(command) = app.pointer_mut("/task/command").and_then(Value::as_object_mut) else {
-            return Ok(());
-        };
-        match command.insert("user".into(), name.into()) {
-            Some(Value::String(other)) if other != name => deny("a task of another user"),
+        // Another account may be able to read the node's key, which would give her every right.
+        match app["task"]["command"]["user"].as_str() {
+            Some(user) if ![name, own_user::REQUEST].contains(&user) => {
+                deny("a task of another user")
+            }
             _ => Ok(()),
         }
     }

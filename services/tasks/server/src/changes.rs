@@ -75,7 +75,7 @@ pub(crate) fn describe(
         ("ports", (spec.ports > 0).then(|| spec.ports.to_string())),
         ("restart", Some(spec.restart.name().into())),
         ("role", (&*spec.role != "*").then(|| spec.role.to_string())),
-        ("user", quoted(&command["user"])),
+        ("user", quoted(&json!(command["user"].as_str().map(crate::accounts::shown)))),
         ("grace", grace_ms.map(seconds)),
         ("health_command", quoted(&check["command"]["value"])),
         ("health_http", quoted(&check["http"]["path"])),

@@ -15,6 +15,7 @@
 //! schedules, and `dns` serves the names of apps at a port of its own.
 
 mod access;
+mod accounts;
 mod agents;
 mod changes;
 mod dns;

@@ -90,7 +90,8 @@ impl Lifecycle for TasksLifecycle {
                 periodic::problem(cluster),
                 periodic::timeouts(cluster),
             ];
-            health.problems.extend(own.into_iter().filter(|problem| problem.affected_count > 0));
+            let own = own.into_iter().chain(crate::accounts::problems(cluster));
+            health.problems.extend(own.filter(|problem| problem.affected_count > 0));
             (health, sample_targets(cluster))
         });
         let (mut health, targets) = health.await.unwrap_or_default();

@@ -26,7 +26,7 @@ use crate::access::Access;
 use crate::agents::AgentRequest;
 use crate::periodic::Times;
 use crate::request::{Answer, AtMaster, bad, json, parameter, posted};
-use crate::{overview, watch};
+use crate::{accounts, overview, watch};
 
 const MAX_APP_BYTES: usize = 64 << 10;
 const MAX_PORTS: u32 = 64;
@@ -147,7 +147,8 @@ pub(crate) struct Submission {
 impl Submission {
     pub(crate) async fn read(master: &AtMaster, access: &Access, request: Request) -> Answer<Self> {
         let (_, mut body) = posted_app(access, request).await?;
-        access.confine(&mut body)?;
+        access.confine(&body)?;
+        accounts::choose_user(master, access, &mut body).await?;
         let app = Field("app", &body);
         let (spec, mut options) = (read_app(app).map_err(bad)?, read_options(app).map_err(bad)?);
         let task = AppTask::read(app.at("task")).map_err(bad)?;

@@ -2,6 +2,7 @@
 //!
 //! `tests/disaster/three-machines` does the same in network namespaces, with systemd's stand-in and real clients.
 
+mod accounts;
 mod apps;
 mod members;
 mod slips;

@@ -21,6 +21,7 @@ use toml::{Table, Value};
 
 use super::home::{Home, MachineArgs, check_data, check_same};
 use super::launch::{POLL, Process, Way, own_command};
+use super::runners::Runners;
 use super::{address, failed, refused, task_settings};
 use crate::access::{TOKEN_LIFETIME, invite};
 use crate::nodes::Nodes;
@@ -166,7 +167,8 @@ pub(crate) async fn run(args: InitArgs) -> Result<Exit> {
 
 pub(super) fn member_process<'a>(home: &Home, node: &'a Node) -> Process<'a> {
     let arguments = vec!["node".into(), "--config".into(), home.node_file().display().to_string()];
-    Process { arguments, data: &node.dir, disks: &[], lock: node.dir.join("lock") }
+    let runners = Runners::of_member(home, node);
+    Process { arguments, data: &node.dir, disks: &[], lock: node.dir.join("lock"), runners }
 }
 
 /// Waits until the node serves, and its cluster has taken over the roster.

@@ -14,6 +14,7 @@ use synod_io::process::{describe_exit, own_program, signal};
 use tokio::time::sleep;
 
 use super::home::{Home, MachineArgs};
+use super::runners::{self, Runners};
 use super::{failed, systemd};
 
 /// Pause between two looks at a process or at a cluster.
@@ -61,6 +62,7 @@ pub(super) struct Process<'a> {
     pub(super) disks: &'a [PathBuf],
     /// The file that it locks while it runs.
     pub(super) lock: PathBuf,
+    pub(super) runners: Runners,
 }
 
 /// A process that was started, or found running.
@@ -89,6 +91,10 @@ impl Process<'_> {
     pub(super) fn start(&self, way: Way, home: &Home) -> Result<Started> {
         let log = self.data.join(LOG_FILE);
         if is_locked(&self.lock) {
+            // A machine that an earlier release has set up lacks these units.
+            if way == Way::Systemd && systemd::has_unit("synod") {
+                runners::start(home, self)?;
+            }
             return Ok(Started { way, child: None, log });
         }
         if way == Way::Systemd {

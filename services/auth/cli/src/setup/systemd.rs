@@ -15,13 +15,13 @@ use synod_io::process::own_program;
 
 use super::home::{Home, WORKER_FILE};
 use super::launch::Process;
-use super::{failed, refused};
+use super::{failed, refused, runners};
 
 const UNIT: &str = include_str!("../../synod.service");
 const PROGRAM_IN_UNIT: &str = "/usr/local/bin/synod";
 const USER: &str = "synod";
 /// The folders of units: the administrator's, and those of packages.
-const UNIT_FOLDERS: [&str; 3] =
+pub(super) const UNIT_FOLDERS: [&str; 3] =
     ["/etc/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system"];
 
 /// Whether systemd runs the machine (sd_booted(3)), and the unit would find this configuration.
@@ -31,8 +31,8 @@ pub(super) fn is_usable(home: &Home) -> bool {
         && Path::new("/run/systemd/system").is_dir()
 }
 
-fn has_unit() -> bool {
-    UNIT_FOLDERS.iter().any(|folder| Path::new(folder).join("synod.service").exists())
+pub(super) fn has_unit(name: &str) -> bool {
+    UNIT_FOLDERS.iter().any(|folder| Path::new(folder).join(format!("{name}.service")).exists())
 }
 
 /// Refuses a program that the unit's user could not start, such as one in root's home.
@@ -61,11 +61,12 @@ pub(super) fn start(home: &Home, process: &Process<'_>) -> Result<()> {
     let prepared = give_files(home, process, &user).and_then(|()| write_unit(home, process));
     prepared.map_err(|error| failed(format!("cannot prepare the files for systemd: {error}")))?;
 
+    runners::start(home, process)?;
     run(Command::new("systemctl").arg("daemon-reload"))?;
     run(Command::new("systemctl").args(["enable", "--now", "synod"]))
 }
 
-fn run(command: &mut Command) -> Result<()> {
+pub(super) fn run(command: &mut Command) -> Result<()> {
     let output =
         command.output().map_err(|error| failed(format!("cannot run {command:?}: {error}")))?;
     if output.status.success() {
@@ -110,16 +111,21 @@ pub(super) fn copy_owner(old: &Metadata, path: &Path) -> io::Result<()> {
     fs::set_permissions(path, old.permissions())
 }
 
+/// Writes a unit, unless a package or the administrator has.
+pub(super) fn install_unit(name: &str, text: &str) -> io::Result<()> {
+    if has_unit(name) {
+        return Ok(());
+    }
+    let folder = Path::new(UNIT_FOLDERS[0]);
+    fs::create_dir_all(folder)?;
+    let text = text.replace(PROGRAM_IN_UNIT, &own_program()?.display().to_string());
+    write_durably(&folder.join(format!("{name}.service")), text.as_bytes())
+}
+
 fn write_unit(home: &Home, process: &Process<'_>) -> io::Result<()> {
     let program = own_program()?.display().to_string();
     let folder = Path::new(UNIT_FOLDERS[0]);
-    fs::create_dir_all(folder)?;
-    if !has_unit() {
-        write_durably(
-            &folder.join("synod.service"),
-            UNIT.replace(PROGRAM_IN_UNIT, &program).as_bytes(),
-        )?;
-    }
+    install_unit("synod", UNIT)?;
 
     // A machine that was a worker may join again as a member.
     let drop_in = folder.join("synod.service.d/worker.conf");

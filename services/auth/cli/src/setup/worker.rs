@@ -24,6 +24,7 @@ use super::enrol::{store, verify};
 use super::home::{Home, WORKER_FILE, check_same};
 use super::join::JoinArgs;
 use super::launch::{POLL, Process, Way, is_locked, own_command};
+use super::runners::Runners;
 use super::{address, failed, refused, task_settings};
 use crate::nodes::Nodes;
 use crate::token::{Kind, Token};
@@ -143,8 +144,14 @@ pub(super) async fn join(
         return Err(failed(own_command(&worker.arguments(home))?.exec()));
     }
 
-    let process =
-        Process { arguments: arguments.into(), data: &worker.dir, disks: &worker.disks, lock };
+    let runners = Runners { has_agent: worker.kind() == Kind::Agent, job_worker: None };
+    let process = Process {
+        arguments: arguments.into(),
+        data: &worker.dir,
+        disks: &worker.disks,
+        lock,
+        runners,
+    };
     let work = async {
         wait_for_registration(&worker, home).await?;
         match (args.machine.json, worker.kind()) {

@@ -211,6 +211,10 @@ fn log_to(options: &AttemptOptions) -> io::Result<()> {
 fn check_trust(order: &Order, plan: &Plan) -> Try<()> {
     let why = match (order.assignment.grant.trust(), &order.confinement.why_not_isolated) {
         _ if !plan.has_programs() => return Ok(()),
+        (_, Some(why)) if order.confinement.needs_isolation => format!(
+            "the worker cannot isolate programs from its machine's key, because {why}; run `synod \
+             join` there as root, or accept the risk with `switch_user = false` in its jobs.toml"
+        ),
         (Trust::Full, _) | (Trust::Isolated, None) => return Ok(()),
         (Trust::Isolated, Some(why)) => format!(
             "the worker cannot isolate programs, because {why}; it runs them only for users with \

@@ -88,6 +88,7 @@ impl Pool {
         let share_bytes = capacity::own_memory_bytes() as u64 / u64::from(slots);
         let confinement = Confinement {
             why_not_isolated,
+            needs_isolation: options.switch_user && isolation::is_required(),
             hidden: hidden.into_iter().map(PathBuf::into_os_string).collect(),
             memory_bytes: options.memory_bytes.unwrap_or(share_bytes.max(MIN_DEFAULT_MEMORY_BYTES)),
         };
