@@ -1,18 +1,30 @@
 //! `GET /machine`: facts about the machine that the node runs on.
 
+use std::time::Duration;
+
 use axum::Router;
 use axum::routing::get;
+use futures_util::future::join_all;
 use rustix::process::{Resource, getrlimit};
 use serde::{Deserialize, Serialize};
-use synod_io::clock;
+use synod_io::clock::{self, History};
+use synod_net::http::{Client, Request, Timeouts};
+use synod_tls::Connector;
 
-use crate::pages::json;
+use crate::HttpServer;
+use crate::pages::{Member, json, list_members};
+
+const TIMEOUTS: Timeouts = Timeouts::new(Duration::from_secs(2), Duration::from_secs(5));
+const MAX_ANSWER_BYTES: usize = 64 << 10;
 
 /// The clock and open files of a node's machine.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Machine {
     /// The machine's clock, in milliseconds since 1970.
     pub time_ms: u64,
+    /// The steps of that clock. Empty from a node of release 0.1.5.
+    #[serde(default)]
+    pub clock: History,
     /// The number of files and sockets that the node has open, if known.
     pub open_files: Option<u64>,
     /// The limit on open files; `None` if unlimited.
@@ -20,6 +32,30 @@ pub struct Machine {
     /// Whether the node's environment lets it found a cluster whenever its directory is empty.
     #[serde(default)]
     pub founds_when_empty: bool,
+}
+
+impl HttpServer {
+    /// The clocks of this node and of all members that answer; `None` if fewer than half do.
+    pub async fn clocks_of_members(&self) -> Option<History> {
+        let client = Client::new(Connector::current(), TIMEOUTS);
+        let ask = async |member: Member| {
+            let address = member.http.or(member.peer)?;
+            let response = client.send(&address, &Request::get("/machine")).await.ok()?;
+            let answer = response.success().await.ok()?.bytes(MAX_ANSWER_BYTES).await.ok()?;
+            serde_json::from_slice::<Machine>(&answer).ok()
+        };
+        let others = list_members(self).into_iter().filter(|member| member.node != self.ids().1.0);
+        let answers = join_all(others.map(ask)).await;
+        if answers.iter().flatten().count() < answers.len() / 2 {
+            return None;
+        }
+
+        let mut clocks = History::now();
+        for machine in answers.into_iter().flatten() {
+            clocks.merge(machine.clock);
+        }
+        Some(clocks)
+    }
 }
 
 pub(crate) fn routes() -> Router {
@@ -31,6 +67,7 @@ fn inspect() -> Machine {
         open_files: std::fs::read_dir("/proc/self/fd").ok().map(|files| files.count() as u64),
         max_open_files: getrlimit(Resource::Nofile).current,
         time_ms: clock::now_ms(),
+        clock: History::now(),
         founds_when_empty: synod_runtime::Founding::read_variable().unwrap_or(false),
     }
 }

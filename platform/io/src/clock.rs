@@ -1,9 +1,15 @@
 //! The wall clock, and dates in RFC 3339 format.
 //!
 //! A point in time is the [`Duration`] since 1970-01-01 UTC. The wall clock can jump in both
-//! directions, so use [`std::time::Instant`] for timeouts.
+//! directions, so use [`std::time::Instant`] for timeouts, and [`History`] for the age of something
+//! that is about to be deleted.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+mod history;
+
+use std::sync::LazyLock;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+pub use history::{History, stamp_ms};
 
 /// The end of the year 9999, the last time that RFC 3339 can express.
 const LATEST: Duration = Duration::new(253_402_300_799, 999_999_999);
@@ -24,6 +30,13 @@ pub fn now_s() -> u64 {
 #[must_use]
 pub fn now_ms() -> u64 {
     now().as_millis() as u64
+}
+
+/// Milliseconds since 1970, on a clock that does not step after its first use in this process.
+#[must_use]
+pub fn steady_ms() -> u64 {
+    static START: LazyLock<(Instant, u64)> = LazyLock::new(|| (Instant::now(), now_ms()));
+    START.1 + START.0.elapsed().as_millis() as u64
 }
 
 /// Microseconds since 1970.

@@ -1,6 +1,7 @@
-//! Libraries that make a system call of the shipped program fail or hang.
+//! Libraries that make a system call of the shipped program fail or hang, or that shift its clock.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -31,6 +32,45 @@ pub(crate) const FAILING_SYNCS: &str = "
 int fsync(int file) { errno = EIO; return -1; }
 int fdatasync(int file) { errno = EIO; return -1; }
 ";
+
+/// A library that adds the number of seconds in the file `SHIFT` to the wall clock.
+const SHIFTED_CLOCK: &str = "
+#include <fcntl.h>
+#include <sys/mman.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+static volatile long long *shift;
+__attribute__((constructor)) static void begin(void) {
+    int file = open(SHIFT, O_RDONLY);
+    if (file >= 0) { shift = mmap(0, 8, PROT_READ, MAP_SHARED, file, 0); close(file); }
+}
+int clock_gettime(clockid_t clock, struct timespec *time) {
+    int result = syscall(SYS_clock_gettime, clock, time);
+    if (!result && shift && clock == CLOCK_REALTIME) time->tv_sec += *shift;
+    return result;
+}
+";
+
+/// The wall clock of the processes that preload its library.
+pub(crate) struct ShiftedClock {
+    pub(crate) library: PathBuf,
+    shift: fs::File,
+}
+
+impl ShiftedClock {
+    pub(crate) fn new(dir: &Path, ahead_s: i64) -> Self {
+        let path = dir.join("shift");
+        let library = compile(dir, &format!("#define SHIFT {path:?}{SHIFTED_CLOCK}"));
+        let clock = Self { library, shift: fs::File::create(path).unwrap() };
+        clock.set_ahead(ahead_s);
+        clock
+    }
+
+    pub(crate) fn set_ahead(&self, ahead_s: i64) {
+        self.shift.write_all_at(&ahead_s.to_ne_bytes(), 0).unwrap();
+    }
+}
 
 /// Compiles `source` in `dir`. Returns the value for `LD_PRELOAD`.
 pub(crate) fn compile(dir: &Path, source: &str) -> PathBuf {

@@ -164,7 +164,7 @@ impl Host {
             if index == 0 {
                 let work = http.starting("s3 is waiting for the file system");
                 runtime.spawn(gateway.clone().start(work));
-                runtime.spawn(gateway.clone().follow_lifecycles());
+                runtime.spawn(gateway.clone().follow_lifecycles(http.clone()));
             }
             let port = Port { http: http.clone(), router: Arc::new(Router::new(gateway, http)) };
             for listener in listeners {

@@ -1,7 +1,8 @@
 //! The rules that remove old objects and abandoned uploads. The attribute holds their XML.
 //!
 //! Every node applies them, which needs no coordination: an object is removed only if it is still the
-//! one that was listed.
+//! one that was listed. Ages come from the clocks of all members, because any of them may have stamped
+//! an object, and any may be wrong.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -14,7 +15,9 @@ use synod_fs_client::Path;
 use synod_fs_client::objects::{
     Condition, Key, MAX_PAGE, ObjectAnswer, ObjectOp, ObjectQuery, Page, Summary, Upload,
 };
-use synod_io::{clock, random};
+use synod_http::HttpServer;
+use synod_io::clock::{self, History};
+use synod_io::random;
 use tokio::time::sleep;
 
 use crate::api::{Call, Gateway, seconds};
@@ -98,9 +101,9 @@ impl Rule {
         Err(s3_error!(InvalidArgument, "{why}"))
     }
 
-    fn has_expired(&self, object: &Summary, day_ms: u64) -> bool {
-        let is_due = self.days.is_some_and(|days| is_older(object.stored_ms, days, day_ms))
-            || self.date_s.is_some_and(|date_s| date_s <= clock::now_s());
+    fn has_expired(&self, object: &Summary, ages: &Ages) -> bool {
+        let is_due = self.days.is_some_and(|days| ages.is_older(object.stored_ms, days))
+            || self.date_s.is_some_and(|date_s| date_s <= ages.clocks.settled_ms() / 1_000);
         let is_folder = object.stored_ms == u64::MAX;
         let has_tags = || {
             let own = tags::decode(object.tags.as_ref());
@@ -110,8 +113,16 @@ impl Rule {
     }
 }
 
-fn is_older(time_ms: u64, days: u64, day_ms: u64) -> bool {
-    time_ms.saturating_add(days * day_ms) <= clock::now_ms()
+/// The time of one round.
+struct Ages {
+    clocks: History,
+    day_ms: u64,
+}
+
+impl Ages {
+    fn is_older(&self, stamp_ms: u64, days: u64) -> bool {
+        self.clocks.age_ms(stamp_ms) >= days * self.day_ms
+    }
 }
 
 impl Gateway {
@@ -168,16 +179,25 @@ impl Gateway {
         self.configure(call, &input.bucket, NAME, None).await.map(|()| Default::default())
     }
 
-    pub(crate) async fn follow_lifecycles(self) {
-        let interval_ms = self.settings.lifecycle_day_ms / ROUNDS;
+    pub(crate) async fn follow_lifecycles(self, http: HttpServer) {
+        // Steps of the clock are noticed from its first reading on.
+        let _ = clock::stamp_ms();
+        let day_ms = self.settings.lifecycle_day_ms;
+        let interval_ms = day_ms / ROUNDS;
         // The nodes of a cluster start together, and should not list the same buckets at once.
         sleep(Duration::from_millis(random::u64() % interval_ms)).await;
-        // After an outage, clients get one round to resume their uploads.
-        let mut stale_days = 0;
         loop {
+            // The first pause lets NTP set the clock after a boot, and clients resume their uploads.
+            sleep(Duration::from_millis(interval_ms)).await;
+            let Some(clocks) = http.clocks_of_members().await else {
+                tracing::warn!("s3: lifecycle rules wait until most members report their clocks");
+                continue;
+            };
+            let ages = Ages { clocks, day_ms };
+
             // A file system that is unavailable is reported by its own health.
             for (name, _) in self.all_buckets().await.unwrap_or_default() {
-                match self.apply_rules(&name, stale_days).await {
+                match self.apply_rules(&name, &ages).await {
                     Err(error)
                         if ![S3ErrorCode::NoSuchBucket, S3ErrorCode::ServiceUnavailable]
                             .contains(error.code()) =>
@@ -190,12 +210,10 @@ impl Gateway {
                     _ => {}
                 }
             }
-            stale_days = self.settings.stale_upload_days.into();
-            sleep(Duration::from_millis(interval_ms)).await;
         }
     }
 
-    async fn apply_rules(&self, name: &str, stale_days: u64) -> S3Result {
+    async fn apply_rules(&self, name: &str, ages: &Ages) -> S3Result {
         let bucket = self.bucket(name)?;
         let attributes = self.bucket_attributes(&bucket).await?;
         let all =
@@ -214,19 +232,20 @@ impl Gateway {
             let page = Page { prefix: rule.prefix.clone(), ..whole.clone() };
             let mut next = (rule.days.is_some() || rule.date_s.is_some()).then(|| page.clone());
             while let Some(page) = next {
-                next = self.expire_objects(rule, page).await?;
+                next = self.expire_objects(rule, ages, page).await?;
                 // A rule that was set by mistake must end with its removal, not with its round.
                 if self.bucket_attributes(&bucket).await?.get(NAME) != attributes.get(NAME) {
                     return Ok(());
                 }
             }
         }
-        self.expire_uploads(&rules, stale_days, whole).await
+        self.expire_uploads(&rules, ages, whole).await
     }
 
-    /// Whether an upload has received no part for this many days.
-    async fn is_stale(&self, key: &Key, upload: &Upload, days: u64) -> bool {
-        let is_old = |time_ms| is_older(time_ms, days, self.settings.lifecycle_day_ms);
+    /// Whether an upload has received no part for `stale_upload_days`.
+    async fn is_stale(&self, key: &Key, upload: &Upload, ages: &Ages) -> bool {
+        let days = self.settings.stale_upload_days.into();
+        let is_old = |time_ms| ages.is_older(time_ms, days);
         if days == 0 || !is_old(upload.started_ms) {
             return false;
         }
@@ -237,11 +256,10 @@ impl Gateway {
     }
 
     /// Removes the expired objects of one page. Returns the next page.
-    async fn expire_objects(&self, rule: &Rule, page: Page) -> S3Result<Option<Page>> {
+    async fn expire_objects(&self, rule: &Rule, ages: &Ages, page: Page) -> S3Result<Option<Page>> {
         let answer = self.query(ObjectQuery::List(page.clone(), !rule.tags.is_empty())).await?;
         let ObjectAnswer::List(entries, next) = answer else { return Err(unexpected()) };
-        let is_expired =
-            |object: &Summary| rule.has_expired(object, self.settings.lifecycle_day_ms);
+        let is_expired = |object: &Summary| rule.has_expired(object, ages);
         let expired = entries.into_iter().filter_map(|(name, object)| {
             let object = object.filter(is_expired)?;
             let conditions = vec![
@@ -256,7 +274,7 @@ impl Gateway {
         Ok(next.map(|after| Page { after, ..page }))
     }
 
-    async fn expire_uploads(&self, rules: &[Rule], stale_days: u64, mut page: Page) -> S3Result {
+    async fn expire_uploads(&self, rules: &[Rule], ages: &Ages, mut page: Page) -> S3Result {
         let mut after_id = 0;
         loop {
             let answer = self.query(ObjectQuery::Uploads(page.clone(), after_id)).await?;
@@ -270,8 +288,8 @@ impl Gateway {
                 let matching = rules.iter().filter(|rule| key.name.starts_with(&rule.prefix));
                 // A bucket's own rule replaces the default, also if it allows more time.
                 let has_expired = match matching.filter_map(|rule| rule.upload_days).min() {
-                    Some(days) => is_older(upload.started_ms, days, self.settings.lifecycle_day_ms),
-                    None => self.is_stale(&key, &upload, stale_days).await,
+                    Some(days) => ages.is_older(upload.started_ms, days),
+                    None => self.is_stale(&key, &upload, ages).await,
                 };
                 aborts.extend(has_expired.then_some(ObjectOp::AbortUpload(key, upload.id)));
             }

@@ -137,7 +137,7 @@ impl Master {
         let started_at = Instant::now();
         let mut entry = Entry { now_ms: 0, command };
         loop {
-            entry.now_ms = synod_io::clock::now_ms();
+            entry.now_ms = synod_io::clock::stamp_ms();
             match self.propose(&entry).await? {
                 Ok(Done::Reserved) if started_at.elapsed() < RESERVED_TIMEOUT => {
                     sleep(RESERVED_PAUSE).await;

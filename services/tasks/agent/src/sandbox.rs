@@ -7,6 +7,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use synod_io::clock;
 use synod_runtime::DiskReserve;
 use synod_tasks_core::ContainerId;
 
@@ -64,8 +65,9 @@ pub(crate) fn fit(sandbox: &Path, max_bytes: u64, is_disk_full: bool) -> bool {
 
 /// Marks a container as ended, which starts the retention period of its sandbox.
 pub(crate) fn retire(home: &Path, id: ContainerId) {
+    let now = std::time::UNIX_EPOCH + Duration::from_millis(clock::stamp_ms());
     // The sandbox may never have been created.
-    File::open(path(home, id)).and_then(|dir| dir.set_modified(std::time::SystemTime::now())).ok();
+    File::open(path(home, id)).and_then(|dir| dir.set_modified(now)).ok();
 }
 
 /// The containers that have a sandbox.
@@ -81,7 +83,11 @@ pub(crate) fn collect(home: &Path, ended: &[ContainerId], reserve: &DiskReserve)
         inventory::delete_listed(home, *id);
     }
 
-    let age = |id| fs::metadata(path(home, id)).ok()?.modified().ok()?.elapsed().ok();
+    let history = clock::History::now();
+    let age = |id| {
+        let ended = clock::since_epoch(fs::metadata(path(home, id)).ok()?.modified().ok()?);
+        Some(Duration::from_millis(history.age_ms(ended.as_millis() as u64)))
+    };
     let mut ended: Vec<_> = ended.iter().map(|id| (age(*id).unwrap_or_default(), *id)).collect();
     ended.sort_unstable();
     while let Some((age, id)) = ended.pop() {

@@ -27,14 +27,5 @@ pub mod recordio;
 pub mod unsupported;
 pub mod write;
 
-use std::sync::LazyLock;
-use std::time::Instant;
-
-/// Milliseconds since 1970, on a clock that does not step while this process runs. The master
-/// and the agent use it for timeouts as well as for timestamps.
-#[must_use]
-pub fn now_ms() -> u64 {
-    static START: LazyLock<(Instant, u64)> =
-        LazyLock::new(|| (Instant::now(), synod_io::clock::now_ms()));
-    START.1 + START.0.elapsed().as_millis() as u64
-}
+/// The agent's time, for timeouts as well as for timestamps.
+pub use synod_io::clock::steady_ms as now_ms;

@@ -106,7 +106,7 @@ async fn declare(
     let file = read_digest(Field("sha256", &body["sha256"])).map_err(bad)?;
     let pieces = read_pieces(Field("pieces", &body["pieces"])).map_err(bad)?;
     remove_if_wrong(&front, file, &pieces).await?;
-    let (at_ms, limit_bytes) = (clock::now_ms(), uploads.limit_bytes);
+    let (at_ms, limit_bytes) = (clock::stamp_ms(), uploads.limit_bytes);
     let command = FileCommand::Declare { file, pieces, at_ms, limit_bytes };
     let encoded = command.encoded(&[]);
     let admitted = front.group.admit(&encoded, encoded.len()).await;
@@ -202,7 +202,7 @@ async fn fill(
     let contents = timeout(BODY_TIMEOUT, to_bytes(body, MAX_PIECE_BYTES)).await;
     let contents = contents.map_err(unavailable)?.map_err(bad)?;
     let piece = PieceId { digest: Hasher::digest(&contents), bytes: contents.len() as u32 };
-    let command = FileCommand::Fill { file: Some(file), piece, at_ms: clock::now_ms() };
+    let command = FileCommand::Fill { file: Some(file), piece, at_ms: clock::stamp_ms() };
     write(&front, &command, &contents).await?;
     Ok(json(&json!({})))
 }
@@ -236,7 +236,7 @@ async fn collect(front: Arc<Front>, unused_ms: u64) {
         let Some((store, registry)) = state.filter(|(store, _)| store.used_bytes() > 0) else {
             continue;
         };
-        let before_ms = clock::now_ms().saturating_sub(unused_ms);
+        let before_ms = clock::History::now().settled_ms().saturating_sub(unused_ms);
         let removals =
             spawn_blocking(move || unused(&store, &registry, MAX_KEPT_VERSIONS, before_ms)).await;
         for removal in removals.unwrap_or_default() {

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::{S3, elements, sign, start};
 use crate::cluster::until;
+use crate::preload::ShiftedClock;
 
 #[tokio::test]
 async fn an_object_is_a_file_and_survives_its_node() {
@@ -144,6 +145,34 @@ async fn lifecycle_rules_remove_old_objects_and_uploads() {
         (has_expired && !s3.done("GET /box?uploads=").await.body.contains("begun")).then_some(())
     })
     .await;
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn a_member_that_starts_with_its_clock_ahead_expires_nothing_early() {
+    let (mut cluster, s3) = start(3, "s3.lifecycle_day_ms = 2000").await;
+    for key in ["early", "late", "young"] {
+        s3.done(&format!("PUT /box/{key} 1")).await;
+    }
+    cluster.kill(3);
+    let clock = ShiftedClock::new(&cluster.path(""), 86_400);
+    cluster.run_command(3, cluster.preloaded(&clock.library));
+    cluster.ready().await;
+
+    // Each deletion shows that the rules are being applied.
+    for (prefix, left) in [("early", 2), ("late", 1)] {
+        let rules = [("young", 1_000), (prefix, 1)].map(|(prefix, days)| {
+            format!("<Rule><Prefix>{prefix}</Prefix><Status>Enabled</Status><Expiration><Days>{days}</Days></Expiration></Rule>")
+        });
+        let rules = format!("<LifecycleConfiguration>{}</LifecycleConfiguration>", rules.concat());
+        s3.eventually(&format!("PUT /box?lifecycle= {rules}")).await;
+        until("the old object is gone", async || {
+            (elements(&s3.eventually("GET /box").await.body, "Key").len() <= left).then_some(())
+        })
+        .await;
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
+    assert_eq!(elements(&s3.eventually("GET /box").await.body, "Key"), ["young"]);
 }
 
 #[tokio::test]
