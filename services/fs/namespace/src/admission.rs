@@ -43,7 +43,8 @@ impl Op {
             | Self::Renew(_)
             | Self::Release
             | Self::EnableObjects
-            | Self::EnableLevel6 => true,
+            | Self::EnableLevel6
+            | Self::EnableLevel8 => true,
             Self::SetAttribute { value, .. } => value.is_none(),
             Self::Object(op) => matches!(
                 **op,

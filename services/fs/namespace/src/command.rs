@@ -29,7 +29,7 @@ pub struct InodeId(pub u64);
 /// An entry of the log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Entry {
-    /// The proposer's clock, since 1970. Used only for displayed timestamps.
+    /// The proposer's clock, since 1970. It dates files, and no lease or retention counts by it.
     pub now_ms: u64,
     /// The command to apply.
     pub command: Command,

@@ -348,6 +348,8 @@ pub enum Op {
     EnableLevel6,
     /// Stores staged contents, or asks for a spare. The response is [`Done::Staged`](crate::Done::Staged).
     Stage(Box<crate::staging::StageRequest>),
+    /// Begins the rules of feature level 8: nothing.
+    EnableLevel8,
 }
 
 /// The result of an [`Op`].

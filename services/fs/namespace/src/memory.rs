@@ -96,7 +96,7 @@ impl Op {
                 named + SLOT_BYTES + CHUNK_BYTES
             }
             // Packing frees memory, and unpacking is limited by the master's own check.
-            Self::EnableObjects | Self::EnableLevel6 | Self::Pack(_) => 0,
+            Self::EnableObjects | Self::EnableLevel6 | Self::EnableLevel8 | Self::Pack(_) => 0,
             Self::SetAttribute { name, value: Some(value), .. } => name.len() + value.len(),
             Self::Undelete { to, .. } => FILE_BYTES * to.names().count(),
             Self::Lock(_, lock) if lock.mode != LockMode::Free => size_of_val(lock),

@@ -70,6 +70,7 @@ impl<R: Rules> Namespace<R> {
             | Op::UpdateAt(..)
             | Op::EnableObjects
             | Op::EnableLevel6
+            | Op::EnableLevel8
             | Op::Pack(_)
             | Op::Release => Vec::new(),
         }
@@ -131,12 +132,11 @@ impl<R: Rules> Namespace<R> {
                 Vec::new()
             }
             Op::EnableObjects | Op::EnableLevel6 => {
-                self.has_objects = true;
-                if matches!(op, Op::EnableLevel6) && !self.has_level_6 {
-                    self.has_level_6 = true;
-                    self.level_6_since_ms = self.counters.now_ms;
-                }
-                self.follow_all_quotas();
+                self.enable_objects(&op);
+                Vec::new()
+            }
+            Op::EnableLevel8 => {
+                self.has_level_8 = true;
                 Vec::new()
             }
             Op::Object(op) => self.change_objects(*op)?,
@@ -153,6 +153,15 @@ impl<R: Rules> Namespace<R> {
         outcome.stats = remaining.map(|id| self.stat(id)).collect();
         outcome.number = self.counters.last;
         Ok(outcome)
+    }
+
+    fn enable_objects(&mut self, op: &Op) {
+        self.has_objects = true;
+        if matches!(op, Op::EnableLevel6) && !self.has_level_6 {
+            self.has_level_6 = true;
+            self.level_6_since_ms = self.counters.now_ms;
+        }
+        self.follow_all_quotas();
     }
 
     pub(crate) fn answer_inode_query(&self, query: &InodeQuery) -> Result<InodeAnswer, InodeError> {

@@ -126,7 +126,10 @@ impl Removals {
 impl<R: Rules> Namespace<R> {
     pub(crate) fn is_young(&self, id: InodeId) -> bool {
         let created_ms = self.details.get(&id).map_or(0, |details| details.created_ms);
-        created_ms > 0 && self.counters.now_ms < created_ms.saturating_add(TEMPORARY_MS)
+        let now_ms = self.counters.now_ms;
+        // After the clock has stepped back, a file of any age may seem to be from the future.
+        let is_age_unknown = self.has_level_8 && created_ms > now_ms.saturating_add(TEMPORARY_MS);
+        created_ms > 0 && now_ms < created_ms.saturating_add(TEMPORARY_MS) && !is_age_unknown
     }
 
     /// Removes the name of a file or of an empty directory, so that it can be restored.

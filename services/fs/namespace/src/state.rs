@@ -70,6 +70,8 @@ pub struct Namespace<R = Sound> {
     pub(crate) has_objects: bool,
     /// Whether feature level 6 was enabled. Until then the state behaves as older programs do.
     pub(crate) has_level_6: bool,
+    /// Whether feature level 8 was enabled. Until then the state behaves as older programs do.
+    pub(crate) has_level_8: bool,
     /// The time at which `arrivals` began.
     pub(crate) level_6_since_ms: u64,
     /// The time at which each inode last got a name or new contents.
@@ -163,6 +165,7 @@ impl<R: Rules> Namespace<R> {
             is_extended: false,
             has_objects: false,
             has_level_6: false,
+            has_level_8: false,
             level_6_since_ms: 0,
             arrivals: OrdMap::new(),
             disks: Disks::default(),
@@ -232,10 +235,16 @@ impl<R: Rules> Namespace<R> {
             && self.logged.chunks.is_empty())
     }
 
-    /// Whether the log has raised every flag, so that the state follows the current rules.
+    /// Whether the log has raised every flag that requests need.
     #[must_use]
     pub fn has_all_flags(&self) -> bool {
         self.is_upgraded && self.is_extended && self.has_level_6 && self.has_level_7()
+    }
+
+    /// Whether the log has raised the one flag that waits for the end of an upgrade from 0.1.5.
+    #[must_use]
+    pub fn has_level_8(&self) -> bool {
+        self.has_level_8
     }
 
     pub(crate) fn next_number(&mut self) -> u64 {

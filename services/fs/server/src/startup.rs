@@ -13,13 +13,17 @@ use synod_fs_namespace::chunks::RequestId;
 use synod_fs_namespace::disks::DiskCommand;
 use synod_fs_namespace::inode::Op;
 use synod_fs_namespace::{Command, Entry, Namespace};
+use synod_io::sync::lock;
 use synod_io::{clock, random};
+use synod_lifecycle::FeatureLevel;
 use tokio::time::sleep;
 
 use crate::master::Master;
 
 /// Interval between the attempts to raise the flags.
 const PAUSE: Duration = Duration::from_millis(100);
+/// Interval between the checks for the end of an upgrade.
+const UPGRADE_PAUSE: Duration = Duration::from_secs(1);
 
 impl Master {
     /// Returns once this node's copy has all flags. Raises them while this node leads.
@@ -29,6 +33,16 @@ impl Master {
             if !matches!(self.propose_flags().await, Ok(true)) {
                 sleep(PAUSE).await;
             }
+        }
+
+        // No request waits for this flag, because members of 0.1.5 could not apply it.
+        while self.group.look(Namespace::has_level_8).await != Some(true) {
+            let level = lock(&self.cluster_state).as_ref().map(|cluster| cluster.level);
+            if level >= Some(FeatureLevel::APPS) && self.roster().is_some() {
+                // After a failure, the next round proposes it again.
+                self.write_own(|id| Command::Inode(id, None, Op::EnableLevel8)).await.ok();
+            }
+            sleep(UPGRADE_PAUSE).await;
         }
     }
 

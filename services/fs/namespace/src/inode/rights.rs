@@ -104,6 +104,7 @@ impl Op {
             // These operations name drafts and other files by number.
             Self::EnableObjects
             | Self::EnableLevel6
+            | Self::EnableLevel8
             | Self::Object(_)
             | Self::Pack(_)
             | Self::Stage(_) => owning(Path::root()),

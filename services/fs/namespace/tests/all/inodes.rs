@@ -246,6 +246,18 @@ fn an_open_file_outlives_its_name_and_a_temporary_one_skips_the_trash() {
 }
 
 #[test]
+fn a_clock_that_has_stepped_back_makes_no_file_temporary() {
+    let mut master = Master::new();
+    master.perform(Op::EnableLevel8).unwrap();
+    master.now_ms += 86_400_000;
+    let id = master.make(file(name("/f")));
+    master.write(id, 0, 10);
+    master.now_ms -= 86_400_000;
+    master.perform(Op::Remove { name: Name::In(ROOT, "f".into()), is_directory: false }).unwrap();
+    assert_eq!(master.trash().len(), 1);
+}
+
+#[test]
 fn any_deletion_can_be_restored_under_a_free_name() {
     let mut master = Master::new();
     let ids = [(); 2].map(|()| {
