@@ -3,6 +3,7 @@
 //! Executors end their tasks when their sandbox is gone, so a test that fails leaves nothing behind.
 
 mod apply;
+mod clocks;
 mod commands;
 mod files;
 mod lifecycle;

@@ -6,6 +6,7 @@
 //! Lost, repeated or reordered proposals therefore apply once and in order, and those of another
 //! master do not apply.
 
+use alloc::collections::BTreeMap;
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -253,7 +254,9 @@ fn decode_snapshot(bytes: &[u8]) -> Result<(Epoch, Mark, Arc<Registry>), Malform
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum DutyInput {
-    /// Starts a master without links. This is the first message of each run of the duties, which
+    /// The times that this node's earlier masters would have now, by incarnation. Precedes `Start`.
+    EarlierClocks(BTreeMap<u64, u64>),
+    /// Starts a master without links. This precedes all inputs in each run of the duties, which
     /// have neither randomness nor a wall clock of their own.
     Start {
         /// A random number that identifies the master and seeds the ids that it generates.
@@ -271,6 +274,8 @@ pub struct Duty<R = Sound> {
     master: Option<Master<R>>,
     /// The master's start on the monotonic clock, and in milliseconds since 1970.
     started: Option<(Instant, u64)>,
+    /// See [`DutyInput::EarlierClocks`].
+    earlier_clocks: BTreeMap<u64, u64>,
     /// The inputs of the current batch.
     inputs: Vec<Input>,
     /// The delay with which the timer was set. `None` once it has fired.
@@ -299,7 +304,13 @@ impl<R: Rules> Duties<Replicated<R>> for Duty<R> {
     }
 
     fn start(_: &Replicated<R>, _: &mut Orders<()>) -> Self {
-        Self { master: None, started: None, inputs: Vec::new(), timer_ms: None }
+        Self {
+            master: None,
+            started: None,
+            earlier_clocks: BTreeMap::new(),
+            inputs: Vec::new(),
+            timer_ms: None,
+        }
     }
 
     fn applied(&mut self, (): &(), _: &mut Orders<()>) {}
@@ -318,9 +329,12 @@ impl<R: Rules> InteractiveDuties<Replicated<R>> for Duty<R> {
 
     fn receive(&mut self, state: &Replicated<R>, input: DutyInput, orders: &mut Orders<()>) {
         match input {
+            DutyInput::EarlierClocks(clocks) => self.earlier_clocks = clocks,
             DutyInput::Start { incarnation, now_ms } => {
                 assert!(self.master.is_none(), "a run of the duties starts one master");
-                self.master = Some(Master::new(state, incarnation, now_ms));
+                let (last_writer, _) = state.mark;
+                let previous_ms = self.earlier_clocks.get(&last_writer).copied();
+                self.master = Some(Master::new(state, incarnation, now_ms, previous_ms));
                 self.started = Some((orders.now(), now_ms));
             }
             DutyInput::Master(input) => {

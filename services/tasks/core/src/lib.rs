@@ -27,7 +27,8 @@
 //! 8. A task of an app leaves the [address list](Cluster::is_listed) for good at least
 //!    [`unlist_ms`](UpdateSettings::unlist_ms) before it is killed.
 //! 9. One broken machine does not fail the update to a good version.
-//! 10. A scheduled time starts at most one run of a periodic app.
+//! 10. A scheduled time starts at most one run of a periodic app, unless the clock is set back: by
+//!     over three hours for a fixed time of day, and otherwise by over a minute. The schedule then goes on.
 //! 11. A connection to a confirmed address reaches the intended app or nothing, however old the
 //!     route is.
 //!
@@ -42,6 +43,7 @@ extern crate alloc;
 
 pub mod agent;
 mod app;
+mod clock;
 mod cluster;
 mod deployment;
 mod duty;
@@ -68,6 +70,7 @@ mod versions;
 mod volumes;
 
 pub use app::{App, AppSpec, BUILT_IN, Restart, Slot};
+pub use clock::{MasterClocks, Reading};
 pub use cluster::{AgentView, Cluster, FrameworkView, Offer};
 pub use deployment::{Plan, Rollout, RolloutState, UpdateSettings};
 pub use duty::{Duty, DutyInput, Policy, Replicated};
@@ -122,5 +125,7 @@ synod_engine::rules! {
         fn addresses_are_confirmed;
         /// A freed port goes to another app only after all confirmations have expired.
         fn freed_ports_rest;
+        /// A schedule does not wait for a time that only a wrong clock has shown.
+        fn schedules_follow_corrections;
     }
 }

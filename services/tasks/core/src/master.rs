@@ -2,11 +2,12 @@
 //!
 //! There is one module per party (`agents`, `frameworks`, `operators`) and one per activity
 //! (`allocator`, `launch`, `reconcile`, `apps`, `updates`, `instances`, `stops`, `drain`, `runs`,
-//! `volumes`, `ports`, `duplicates`).
+//! `volumes`, `ports`, `duplicates`, `clock`).
 
 mod agents;
 mod allocator;
 mod apps;
+mod clock;
 mod drain;
 mod duplicates;
 mod frameworks;
@@ -140,7 +141,13 @@ pub(crate) struct Master<R> {
 }
 
 impl<R: Rules> Master<R> {
-    pub(crate) fn new(state: &Replicated<R>, incarnation: u64, now_ms: u64) -> Self {
+    /// `previous_ms` is the time that the registry's last master would have now, if that is known.
+    pub(crate) fn new(
+        state: &Replicated<R>,
+        incarnation: u64,
+        now_ms: u64,
+        previous_ms: Option<u64>,
+    ) -> Self {
         let registry = state.registry.clone();
         let cluster = Cluster {
             now_ms,
@@ -187,6 +194,7 @@ impl<R: Rules> Master<R> {
         let id = master.cluster.registry.cluster.unwrap_or_else(|| master.random.bits());
         master.record(Change::Found(id));
         master.raise_flags();
+        master.adopt_times(previous_ms);
         master.load_agents();
         master.load_penalties();
         master

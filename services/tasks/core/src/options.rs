@@ -57,6 +57,16 @@ pub struct Schedule {
     pub time_zone: Text,
 }
 
+impl Schedule {
+    /// Whether the schedule names times of day, with no `*` at the start of its hour, minute or second.
+    #[must_use]
+    pub fn has_fixed_times(&self) -> bool {
+        let mut time_of_day = self.cron.split_whitespace().rev().skip(3);
+        !self.cron.trim().eq_ignore_ascii_case("@hourly")
+            && !time_of_day.any(|field| field.starts_with('*'))
+    }
+}
+
 /// The runs of a periodic app.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -32,6 +32,9 @@ impl Times {
         // As in Vixie cron, a time of day that a change of the clocks skips or repeats runs once.
         let parser =
             CronParser::builder().year(Year::Disallowed).fixed_time_rule(FixedTimeRule::NoWildcard);
+        // Also as in Vixie cron, a day must match both of its fields if either starts with `*`.
+        let mut days = cron.split_whitespace().rev().step_by(2).take(2);
+        let parser = parser.dom_and_dow(days.any(|field| field.starts_with('*')));
         let parsed = parser.build().parse(cron).map_err(|error| {
             format!("the schedule {cron:?} is no cron expression such as \"30 2 * * *\": {error}")
         })?;
@@ -148,6 +151,21 @@ mod tests {
             ("2027-10-31T00:30:00Z", "2027-11-01T01:30:00Z"),
         ] {
             assert_eq!(times.after(ms(from)), Some(ms(next)), "{from}");
+        }
+    }
+
+    #[test]
+    fn a_day_matches_both_fields_if_one_starts_with_a_star_and_otherwise_either() {
+        let ms = |day: u8| {
+            let midnight: Timestamp = format!("2027-03-{day:02}T00:00:00Z").parse().unwrap();
+            midnight.as_millisecond() as u64
+        };
+        // 1 March 2027 is a Monday.
+        for (cron, day) in
+            [("0 0 */2 * 1", 15), ("0 0 0 5-9 * */2", 6), ("0 0 1-31/2 * 1", 3), ("0 0 20 * 1", 8)]
+        {
+            let times = Times::parse(&schedule(cron, "UTC")).unwrap();
+            assert_eq!(times.after(ms(1)), Some(ms(day)), "{cron}");
         }
     }
 

@@ -3,17 +3,18 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
 
 use synod_engine::NodeId;
 use synod_http::Security;
-use synod_io::random;
 use synod_io::sync::lock;
+use synod_io::{clock, random};
 use synod_lifecycle::ClusterState;
 use synod_runtime::{DutiesHandle, DutiesSender, DutiesSession, Handle, Oneshot};
-use synod_tasks_client::now_ms;
 use synod_tasks_core::master::{Input, Output};
-use synod_tasks_core::{DutyInput, Event, Link, Nodes, Replicated, ToAgent};
+use synod_tasks_core::{DutyInput, Event, Link, MasterClocks, Nodes, Reading, Replicated, ToAgent};
 use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::time::sleep;
 
 use crate::agents::{AgentIps, MAX_LINKS, Readers};
 use crate::exec::Tickets;
@@ -26,6 +27,8 @@ use crate::watch::Watchers;
 pub(crate) const MAX_INPUTS: usize = 256;
 /// Maximum outputs that are delivered while the table of links is locked.
 const MAX_DELIVERED: usize = 1_024;
+/// Longest time between two checks for a step of the wall clock.
+const CLOCK_INTERVAL: Duration = Duration::from_secs(1);
 /// A link whose reader is further behind is closed.
 const MAX_QUEUED_BYTES: usize = 64 << 20;
 /// Queue size above which messages between schedulers and executors are dropped. Their delivery is
@@ -179,13 +182,14 @@ impl Front {
         mut master: MasterHandle,
         mut inbox: mpsc::Receiver<Input>,
     ) {
+        let mut clocks = MasterClocks::default();
         loop {
             tokio::select! {
                 session = master.next_session() => {
                     let Some(mut session) = session else { return };
                     let sender = session.sender();
                     tokio::select! {
-                        _ = self.send_inputs(&sender, &mut inbox) => {}
+                        _ = self.send_inputs(&sender, &mut inbox, &mut clocks) => {}
                         () = self.deliver_outputs(&mut session) => {}
                     }
                 }
@@ -197,20 +201,21 @@ impl Front {
     }
 
     /// Starts a master, and sends it all inputs and every change of the nodes. Returns when the run
-    /// of the duties has ended.
+    /// of the duties has ended, or must end because the wall clock has stepped.
     async fn send_inputs(
         &self,
         master: &DutiesSender<DutyInput>,
         inbox: &mut mpsc::Receiver<Input>,
+        clocks: &mut MasterClocks,
     ) -> Option<()> {
-        master
-            .send(DutyInput::Start { incarnation: random::u64(), now_ms: now_ms() })
-            .await
-            .ok()?;
+        let now = || Reading { wall_ms: clock::now_ms(), steady_ms: clock::steady_ms() };
+        for input in clocks.start(random::u64(), now()) {
+            master.send(input).await.ok()?;
+        }
         self.start_leading();
         let (mut status, mut cluster) = (self.group.changes(), self.cluster.subscribe());
         let (mut sent_nodes, mut inputs) = (Arc::default(), Vec::new());
-        loop {
+        while !clocks.has_stepped(now()) {
             for input in self.changed_nodes(&mut sent_nodes).into_iter().chain(inputs.drain(..)) {
                 master.send(DutyInput::Master(input)).await.ok()?;
             }
@@ -218,8 +223,11 @@ impl Front {
                 _ = inbox.recv_many(&mut inputs, MAX_INPUTS) => {}
                 changed = status.changed() => changed.ok()?,
                 changed = cluster.changed() => changed.ok()?,
+                () = sleep(CLOCK_INTERVAL) => {}
             }
         }
+        tracing::warn!("the wall clock has stepped, so the master of tasks starts again");
+        Some(())
     }
 
     /// Delivers the master's outputs until the run of the duties has ended.

@@ -145,8 +145,8 @@ impl Availability {
         }
     }
 
-    /// Checks the address lists of a view that a master has sent.
-    pub(crate) fn view_sent(&mut self, view: &Cluster) -> Result<(), Violation> {
+    /// Checks the address lists of a view that a master has made at the true time `made_ms`.
+    pub(crate) fn view_sent(&mut self, view: &Cluster, made_ms: u64) -> Result<(), Violation> {
         for (_, report) in view.tasks().filter(|(agent, report)| view.is_listed(agent, report)) {
             let key = &report.task.key;
             let app = view.registry.apps.get(&(*report.task.name).into());
@@ -155,7 +155,7 @@ impl Availability {
             };
             require(self.have_passed.contains(key), LISTED_WHEN_HEALTHY, key)?;
             let until_ms = self.protected_until_ms.entry(key.clone()).or_default();
-            *until_ms = (view.now_ms + app.settings().unlist_ms).max(*until_ms);
+            *until_ms = (made_ms + app.settings().unlist_ms).max(*until_ms);
             self.check_delay(key)?;
         }
         Ok(())

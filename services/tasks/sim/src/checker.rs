@@ -56,6 +56,7 @@ impl Checker {
         link: Link,
         output: &Output,
         registry: &Registry,
+        clock_ahead_ms: u64,
         mut reached: impl FnMut(&'static str),
     ) -> Result<(), Violation> {
         let gone = registry.agents.iter().filter(|(_, agent)| agent.standing == Standing::Gone);
@@ -64,7 +65,8 @@ impl Checker {
             Output::View(cluster) => {
                 let overbooked = |detail| Violation { invariant: RESOURCES_USED_ONCE, detail };
                 cluster.check().map_err(overbooked)?;
-                self.availability.view_sent(cluster)
+                crate::clock::check_schedules(cluster)?;
+                self.availability.view_sent(cluster, cluster.now_ms - clock_ahead_ms)
             }
             Output::Event(Event::Subscribed(id)) => {
                 self.streams.insert(id.clone(), link);

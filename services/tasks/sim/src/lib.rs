@@ -22,6 +22,7 @@
 mod availability;
 mod checker;
 mod clients;
+mod clock;
 mod lab;
 mod machine;
 mod master;

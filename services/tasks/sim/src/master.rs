@@ -9,7 +9,7 @@ use synod_consensus::{Batch, Epoch, Event, Index, Payload, StateMachine};
 use synod_engine::{Instant, NodeId, Without};
 use synod_replica::{Callers, Effect, Outbox, Replica, Round, Run};
 use synod_tasks_core::master::{Input, Output};
-use synod_tasks_core::{Cluster, Duty, DutyInput, Link, Nodes, Order, Replicated};
+use synod_tasks_core::{Cluster, Duty, DutyInput, Link, MasterClocks, Nodes, Order, Replicated};
 
 use crate::app;
 use crate::node::Packet;
@@ -122,6 +122,7 @@ impl Host<'_, '_> {
     }
 
     pub(crate) fn start_master(&mut self) {
+        self.clock().masters = MasterClocks::default();
         self.master().restore_snapshot();
         if self.world.log.leader == self.context.node() {
             self.become_leader();
@@ -145,6 +146,7 @@ impl Host<'_, '_> {
     }
 
     pub(crate) fn tick_master(&mut self) {
+        self.step_clock_at_random();
         let is_leader = self.is_leader();
         if is_leader {
             self.world.log.heartbeat_ms = self.now_ms();
@@ -219,8 +221,13 @@ impl Host<'_, '_> {
     /// the duties are not running.
     pub(crate) fn send_to_master(&mut self, inputs: Vec<Input>) {
         let (nodes, now) = (self.world.nodes.clone(), self.now());
+        let reading = self.read_clocks();
+        let has_stepped = self.clock().masters.has_stepped(reading);
         let master = self.master();
         let Some(run) = master.run else { return };
+        if has_stepped {
+            master.replica.restart_duties(run);
+        }
         let has_changed = std::mem::replace(&mut master.sent_nodes, nodes.clone()) != nodes;
         master.replica.set_time(now);
         for input in has_changed.then_some(Input::Nodes(nodes)).into_iter().chain(inputs) {
@@ -260,10 +267,11 @@ impl Host<'_, '_> {
     }
 
     fn start_run(&mut self, run: Run) {
-        // A counter keeps incarnations distinct when a shrunk run draws only zeros.
-        let start = DutyInput::Start { incarnation: self.world.new_id(), now_ms: self.now_ms() };
+        let inputs = self.start_inputs();
         let master = self.master();
-        master.replica.receive(run, start).expect("the run has just started");
+        for input in inputs {
+            master.replica.receive(run, input).expect("the run has just started");
+        }
         (master.run, master.sent_nodes) = (Some(run), Arc::default());
         self.send_to_master(Vec::new());
     }
@@ -276,11 +284,12 @@ impl Host<'_, '_> {
     }
 
     fn deliver(&mut self, link: Link, output: Output) {
-        let index = self.master_index();
+        let (index, ahead_ms) = (self.master_index(), self.clock().master_ahead_ms);
         let World { masters, checker, replies, is_random, .. } = &mut *self.world;
         let MasterNode { replica, links, .. } = &mut masters[index];
         let reached = |point| self.context.reached(point);
-        let result = checker.master_sent(link, &output, replica.state().registry(), reached);
+        let result =
+            checker.master_sent(link, &output, replica.state().registry(), ahead_ms, reached);
         let client = match output {
             Output::Close => links.remove(&link),
             _ => links.get(&link).copied(),

@@ -85,6 +85,7 @@ impl Simulation {
                 .iter()
                 .map(|_| MasterNode::new(Replicated::new(policy, rules), Index::ZERO))
                 .collect(),
+            clocks: BTreeMap::new(),
             log: Log::new(masters[0]),
             nodes: Arc::new(Nodes {
                 members: members.collect(),

@@ -1,7 +1,8 @@
 //! The run of one seed: two master nodes, three machines, two frameworks and four apps.
 //!
-//! The plan's mix breaks nodes, disks and links. The models add elections, drains, reboots, and
-//! executors and schedulers that die. An operator updates, scales and rolls back one of the apps.
+//! The plan's mix breaks nodes, disks and links. The models add elections, drains, reboots, steps
+//! of wall clocks, and executors and schedulers that die.
+//! An operator updates, scales and rolls back one of the apps.
 //! Then all faults stop, and the cluster must recover and complete an update.
 
 use std::sync::Arc;
@@ -49,6 +50,7 @@ pub const POINTS: &[&str] = &[
     "an old route named the port of another app",
     "an instance returned to its volume",
     "a periodic app ran",
+    "a wall clock stepped back",
     "a deposed leader received an input",
     "a proposal was committed under a later leader",
     "crash between write and sync",
@@ -127,6 +129,7 @@ impl Simulation {
             world.frameworks.len()
         };
         self.sim.calm();
+        self.correct_clocks();
         self.wait(1);
         self.on(SCHEDULERS, |host| {
             (0..host.world.schedulers.len()).for_each(|scheduler| host.kill_scheduler(scheduler));

@@ -7,6 +7,7 @@ use synod_engine::Violation;
 use synod_tasks_core::{AppOptions, AppSpec, Order, Resource, Resources, Restart, Schedule, Task};
 
 use crate::checker::require;
+use crate::clock::MAX_PAUSE_MS;
 use crate::world::Host;
 use crate::{Program, app, settings};
 
@@ -22,6 +23,8 @@ pub(crate) struct Unattended {
     homes: BTreeMap<String, usize>,
     /// The scheduled times for which the log has started a run.
     times_ms: BTreeSet<u64>,
+    /// The latest time that the log has marked as handled.
+    handled_ms: u64,
     /// Number of runs in the log, and of their tasks that have started.
     logged_runs: u64,
     started_runs: u64,
@@ -70,7 +73,8 @@ impl Host<'_, '_> {
 
         // Each scheduled time is reported several times, and to each master.
         if self.chance(30) {
-            orders.push(Order::Trigger(PERIODIC.into(), self.now_ms() / PERIOD_MS * PERIOD_MS));
+            let now_ms = self.read_clocks().wall_ms;
+            orders.push(Order::Trigger(PERIODIC.into(), now_ms / PERIOD_MS * PERIOD_MS));
         }
         orders
     }
@@ -80,7 +84,11 @@ impl Host<'_, '_> {
         let checker = &mut self.world.checker;
         let app = checker.availability.registry().apps.get(&PERIODIC.into());
         let Some(runs) = app.and_then(|app| app.runs()) else { return Ok(()) };
-        let Unattended { times_ms, logged_runs, .. } = &mut checker.unattended;
+        let Unattended { times_ms, handled_ms, logged_runs, .. } = &mut checker.unattended;
+        // Only a clock that is set back this far may repeat the later times.
+        if std::mem::replace(handled_ms, runs.handled_ms) > runs.handled_ms + MAX_PAUSE_MS {
+            times_ms.retain(|time_ms| *time_ms < runs.handled_ms);
+        }
         let is_new_run = std::mem::replace(logged_runs, runs.count) < runs.count;
         require(!is_new_run || times_ms.insert(runs.handled_ms), ONE_RUN, runs)
     }

@@ -12,6 +12,7 @@ use synod_tasks_core::master::Output;
 use synod_tasks_core::{Link, Nodes};
 
 use crate::checker::Checker;
+use crate::clock::WallClock;
 use crate::master::{Log, MasterNode};
 use crate::node::{Event, Node, Packet, Request};
 use crate::{Framework, Machine, Scheduler};
@@ -39,6 +40,7 @@ pub struct World {
     /// The schedulers of all frameworks, in order of creation.
     pub schedulers: Vec<Scheduler>,
     pub(crate) masters: Vec<MasterNode>,
+    pub(crate) clocks: BTreeMap<NodeId, WallClock>,
     pub(crate) log: Log,
     pub(crate) nodes: Arc<Nodes>,
     pub(crate) checker: Checker,

@@ -6,6 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::Master;
+use super::clock::SKEW_MS;
 use crate::app::Phase;
 use crate::options::{Limits, TimedRun};
 use crate::registry::Change;
@@ -15,6 +16,10 @@ impl<R: Rules> Master<R> {
     /// Starts the run that is scheduled for `at_ms`, unless it or a later one was started.
     pub(super) fn trigger(&mut self, name: &AppName, at_ms: u64) -> Result<(), Refusal> {
         let app = self.app(name)?;
+        // An order from before a correction of the clock would stop the schedule until its time.
+        if at_ms > self.cluster.now_ms + SKEW_MS {
+            return Ok(());
+        }
         // The check uses the log's state, so a master that repeats an order of its predecessor
         // starts nothing.
         match app.runs().filter(|runs| at_ms > runs.handled_ms && app.instances > 0) {

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod allocation;
+mod clocks;
 mod delayed;
 mod duplicates;
 mod duties;

@@ -74,6 +74,7 @@ fn each_missing_rule_is_found() {
         ("failed_machines_are_avoided", "one broken machine does not fail an update"),
         ("addresses_are_confirmed", "no connection reaches another app"),
         ("freed_ports_rest", "no connection reaches another app"),
+        ("schedules_follow_corrections", "a schedule goes on after a step of the clock"),
     ];
     assert_eq!(bugs.map(|(rule, _)| rule), RULES);
     for (rule, invariant) in bugs {
