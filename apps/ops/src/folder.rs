@@ -128,6 +128,14 @@ pub(crate) struct Backup {
     needs: BTreeMap<u64, u64>,
 }
 
+impl Backup {
+    /// Greater for a backup that was written later, whatever the clocks said. Pack ids only grow, and
+    /// each backup stores at least its manifest in a new pack.
+    pub(crate) fn rank(&self) -> (Option<u64>, u64) {
+        (self.needs.keys().next_back().copied(), self.summary.taken_ms)
+    }
+}
+
 /// The lists in a folder.
 #[derive(Default)]
 pub(crate) struct Contents {
@@ -161,7 +169,7 @@ impl Contents {
                 )),
             }
         }
-        contents.backups.sort_by_key(|backup| Reverse(backup.summary.taken_ms));
+        contents.backups.sort_by_key(|backup| Reverse(backup.rank()));
         Ok(contents)
     }
 

@@ -4,7 +4,7 @@
 //! The folder is the only state. Nodes that share one take turns through its lock, and any of them
 //! takes over from a node that fails, so no election is needed.
 
-mod progress;
+pub(crate) mod progress;
 
 use std::io::ErrorKind;
 use std::num::NonZeroUsize;
@@ -94,7 +94,7 @@ impl Backups {
             return Ok(());
         };
         let progress = schedule.progress.clone();
-        let health = move || lock(&progress).health(clock::now_ms());
+        let health = move || lock(&progress).health(clock::steady_ms());
         server.configure_backups(self.settings, self.restored_from, Some(Box::new(health)));
         let own = OwnNode { id: schedule.node.id, server: server.clone(), sources };
 
@@ -135,7 +135,7 @@ impl Schedule {
             bail!("needs an http address in this [[node]]");
         }
 
-        let progress = Arc::new(Mutex::new(Progress::new(node.id, every, clock::now_ms())));
+        let progress = Arc::new(Mutex::new(Progress::new(node.id, every, clock::steady_ms())));
         let keep = keep.unwrap_or(DEFAULT_KEEP);
         Ok(Some(Self { dir, every, keep, without, node: node.clone(), progress }))
     }
@@ -178,7 +178,7 @@ impl Schedule {
 
         // A restore reads the packs, so a list alone neither counts as a backup nor delays the next.
         contents.require_packs(&self.dir).map_err(|error| unwritten(&self.dir, &error))?;
-        Ok(lock(&self.progress).update(contents, clock::now_ms()))
+        Ok(lock(&self.progress).update(contents, clock::steady_ms(), clock::now_ms()))
     }
 
     fn back_up_if_due(&self, own: &OwnNode, reserve: &DiskReserve) -> Result<()> {
@@ -187,7 +187,10 @@ impl Schedule {
         }
         // Backups must not take the space that the node's log needs.
         let reserve = (device(&self.dir) == device(&self.node.dir)).then(|| reserve.clone());
-        let writer = match Writer::open(&self.dir, self.keep, reserve) {
+        // A backup that comes too early must not displace the oldest one.
+        let spare = lock(&self.progress).may_be_early(clock::steady_ms());
+        let keep = self.keep.saturating_add(spare.into());
+        let writer = match Writer::open(&self.dir, keep, reserve) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
             writer => writer.map_err(|error| unwritten(&self.dir, &error))?,
         };

@@ -1,7 +1,10 @@
 //! Sharing, retention and damage, with arbitrary bytes as backups.
 
+use std::time::Duration;
+
 use super::*;
 use crate::saved::{Purpose, choose};
+use crate::schedule::progress::Progress;
 
 const A: &[u8] = &[1; 10_000];
 const B: &[u8] = &[2; 10_000];
@@ -73,10 +76,36 @@ fn incomplete_backups_never_displace_the_newest_complete_one() {
     assert_eq!(times(dir.path()), [5, 4, 1]);
     assert_eq!(choose(dir.path(), Purpose::Restore).unwrap(), complete);
     assert!(read(&complete) == A);
+}
 
-    // The clock has jumped back.
-    add(dir.path(), summary(0, 0), &[B]);
-    assert_eq!((times(dir.path()), stored_kb(dir.path())), (vec![5, 0], 10));
+#[test]
+fn the_backups_that_were_written_last_are_kept_and_restored_whatever_their_dates() {
+    let dir = tempfile::tempdir().unwrap();
+    let lists = [5, 99, 6, 1].map(|time| add(dir.path(), summary(time, 0), &[A, &[time as u8]]));
+    assert_eq!(times(dir.path()), [1, 6]);
+    assert_eq!(choose(dir.path(), Purpose::Restore).unwrap(), lists[3]);
+}
+
+#[test]
+fn no_step_of_the_clock_changes_when_the_next_backup_is_due() {
+    const DAY: u64 = 86_400_000;
+    let dir = tempfile::tempdir().unwrap();
+    let mut progress = Progress::new(1, Duration::from_millis(DAY), 10 * DAY);
+    let mut is_due = |steady_ms: u64, wall_ms: u64| {
+        progress.update(Contents::read(dir.path()).unwrap(), steady_ms, wall_ms)
+    };
+    add(dir.path(), summary(10 * DAY, 0), &[A]);
+    for wall_ms in [10 * DAY, 12 * DAY, 8 * DAY] {
+        assert!(!is_due(10 * DAY, wall_ms));
+    }
+    assert!(is_due(11 * DAY, 9 * DAY));
+
+    // Nodes with other clocks write these.
+    for (day, taken_day) in [(11, 12), (12, 9)] {
+        add(dir.path(), summary(taken_day * DAY, 0), &[&[day as u8]]);
+        assert!(!is_due(day * DAY, day * DAY));
+        assert!(is_due((day + 1) * DAY, (day + 1) * DAY));
+    }
 }
 
 #[test]

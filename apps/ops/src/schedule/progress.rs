@@ -1,5 +1,6 @@
 //! The state of a node's scheduled backups, for `/metrics`, `status` and `doctor`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use synod_io::duration;
@@ -7,30 +8,59 @@ use synod_lifecycle::{Health, Problem};
 
 use crate::folder::Contents;
 
-pub(super) struct Progress {
+/// Time after a node's start in which NTP may not have set its clock yet.
+const CLOCK_DOUBT: Duration = Duration::from_hours(1);
+
+/// All times here are [steady](synod_io::clock::steady_ms), so that a step of the wall clock neither
+/// delays a backup nor causes one, which would displace the oldest.
+pub(crate) struct Progress {
     node: u64,
     every: Duration,
     started_ms: u64,
-    /// This founding's backups, when the folder was last read.
+    /// The time at which the folder was last read.
+    read_ms: u64,
+    /// This founding's backups at that time, each with its date converted to the steady clock.
     contents: Contents,
     /// The reason why the last attempt has failed.
     pub(super) failure: Option<String>,
 }
 
 impl Progress {
-    pub(super) fn new(node: u64, every: Duration, now_ms: u64) -> Self {
-        Self { node, every, started_ms: now_ms, contents: Contents::default(), failure: None }
+    pub(crate) fn new(node: u64, every: Duration, now_ms: u64) -> Self {
+        let contents = Contents::default();
+        Self { node, every, started_ms: now_ms, read_ms: now_ms, contents, failure: None }
     }
 
     /// Records the folder's contents, and returns whether a backup is due.
-    pub(super) fn update(&mut self, contents: Contents, now_ms: u64) -> bool {
+    pub(crate) fn update(&mut self, mut contents: Contents, now_ms: u64, wall_ms: u64) -> bool {
         let every_ms = self.every.as_millis() as u64;
-        self.contents = contents;
+        let known = &self.contents.backups;
+        let dates: BTreeMap<_, _> =
+            known.iter().map(|old| (&old.path, old.summary.taken_ms)).collect();
+        let newest_pack = known.first().map(|newest| newest.rank().0);
+        for backup in &mut contents.backups {
+            let age_ms = wall_ms.checked_sub(backup.summary.taken_ms);
+            let is_added = newest_pack.is_some_and(|newest| backup.rank().0 > newest);
+            let age_ms = match age_ms {
+                // This backup has appeared since the last reading, whatever its writer's clock said.
+                _ if is_added => age_ms.unwrap_or(0).min(now_ms - self.read_ms),
+                Some(age_ms) => age_ms,
+                // A date far in the future must not postpone the next backup at every start.
+                None if backup.summary.taken_ms > wall_ms + every_ms => every_ms,
+                None => 0,
+            };
+            let date_ms = dates.get(&backup.path).copied();
+            backup.summary.taken_ms = date_ms.unwrap_or(now_ms.saturating_sub(age_ms));
+        }
+        (self.contents, self.read_ms) = (contents, now_ms);
 
-        // A backup from a clock that was far ahead must not stop the schedule.
-        let backups = &mut self.contents.backups;
-        backups.retain(|backup| backup.summary.taken_ms <= now_ms + every_ms);
-        backups.first().is_none_or(|newest| newest.summary.taken_ms + every_ms <= now_ms)
+        let newest = self.contents.backups.first();
+        newest.is_none_or(|newest| newest.summary.taken_ms + every_ms <= now_ms)
+    }
+
+    /// Whether a backup may be due only because the node has started with a wrong clock.
+    pub(super) fn may_be_early(&self, now_ms: u64) -> bool {
+        Duration::from_millis(now_ms - self.started_ms) < self.every.min(CLOCK_DOUBT)
     }
 
     pub(super) fn health(&self, now_ms: u64) -> Health {
