@@ -28,6 +28,12 @@ impl Program {
         let triple = format!("{ARCH}-unknown-linux-gnu");
         let mut cargo = Command::new("cargo-zigbuild");
         cargo.current_dir(root).args(["zigbuild", "--release", "--locked", "--package", "synod"]);
+        if std::env::var_os("SOURCE_DATE_EPOCH").is_none() {
+            // `synod init` refuses an earlier clock. The commit's time keeps the build reproducible.
+            let time =
+                output(Command::new("git").current_dir(root).args(["log", "-1", "--format=%ct"]))?;
+            cargo.env("SOURCE_DATE_EPOCH", time.trim());
+        }
         run(cargo.args(["--features", "vm", "--target", &format!("{triple}.2.{OLDEST_GLIBC}")]))?;
 
         let program = Self::copy(&target.join(triple).join("release/synod"), work)?;

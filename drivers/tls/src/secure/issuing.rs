@@ -224,6 +224,9 @@ pub(super) fn authority_params(
     valid: Duration,
 ) -> Result<CertificateParams, Error> {
     let mut params = params(name, &[], valid)?;
+    // An authority is dated only once, perhaps by a clock that is ahead. Clients would then refuse
+    // every certificate until that time has come.
+    params.not_before = date_time_ymd(2000, 1, 1);
     params.is_ca = IsCa::Ca(depth);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     Ok(params)

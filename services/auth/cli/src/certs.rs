@@ -71,6 +71,7 @@ pub(crate) fn run(CertsArgs { dir, json, action }: &CertsArgs) -> Result<()> {
     };
     let (value, text) = match action {
         Action::Init { valid } => {
+            synod_auth_server::clock::check().map_err(Failure::usage)?;
             Authority::create(dir, *valid).map_err(Failure::usage)?;
             let text = format!(
                 "made an authority in {}; keep ca.key secret, because it can issue a certificate for any user",

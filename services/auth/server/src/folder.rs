@@ -170,6 +170,7 @@ impl Folder {
 
     /// Makes an authority, and stores its key. `predecessor` vouches for it.
     pub(crate) fn make_successor(&self, predecessor: Option<&Issuer<'_>>) -> io::Result<Authority> {
+        crate::clock::check()?;
         let key = Key::generate()?;
         let certificate = Signer::found(&key, AUTHORITY_LIFETIME)?;
         let vouch = |old: &Issuer<'_>| {

@@ -13,11 +13,12 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::body::Bytes;
-use axum::extract::State;
+use axum::extract::{RawQuery, State};
 use synod_cluster::config::is_host_and_port;
 use synod_engine::NodeId;
 use synod_http::Caller;
 use synod_io::clock;
+use synod_io::sync::lock;
 use synod_rights::trust::{Admission, Holder, Invitation, Role, Roster, TrustCommand};
 use synod_rights::{Digest, NODE, Rights};
 use synod_tls::{address, issuing};
@@ -204,8 +205,14 @@ pub(crate) async fn renew(State(keeper): State<Arc<Keeper>>, body: Bytes) -> Ans
 pub(crate) async fn directory(
     State(keeper): State<Arc<Keeper>>,
     Extension(caller): Extension<Caller>,
+    RawQuery(query): RawQuery,
     body: Bytes,
 ) -> Answer {
+    // Workers ask every second and have no port for `doctor`, so they report their time here.
+    let time_s = query.and_then(|query| query.strip_prefix("time_s=")?.parse().ok());
+    if let (Some(worker), Some(time_s)) = (caller.worker_service().and(caller.name()), time_s) {
+        lock(&keeper.worker_clocks).record(worker, std::time::Duration::from_secs(time_s));
+    }
     let known: Option<(u64, u64)> = parse(&body)?;
     let (folder, roster) = keeper.own_authority()?;
     let mut directory = keeper.directory(&folder.issuer(&roster)?.authority.certificate);

@@ -34,6 +34,7 @@ use synod_tls::Tls;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use crate::clock::WorkerClocks;
 use crate::folder::Folder;
 use crate::refusal::Refusal;
 use crate::routes::Group;
@@ -57,6 +58,7 @@ pub(crate) struct Keeper {
     roster: Mutex<Option<Arc<synod_rights::trust::Roster>>>,
     /// The failures of the last round, by kind.
     problems: Mutex<BTreeMap<&'static str, Problem>>,
+    pub(crate) worker_clocks: Mutex<WorkerClocks>,
 }
 
 #[derive(Default)]
@@ -71,11 +73,22 @@ impl Keeper {
         group: Group,
         rights: watch::Receiver<Option<Rights>>,
     ) -> Result<Arc<Self>, ErrorMessage> {
-        let (http, files, roster, problems) = Default::default();
+        let (http, files, roster, problems, worker_clocks) = Default::default();
         let settings = Settings::of(node)?;
         let folder = Folder::of(node);
         let node = node.clone();
-        Ok(Arc::new(Self { node, settings, group, folder, rights, http, files, roster, problems }))
+        Ok(Arc::new(Self {
+            node,
+            settings,
+            group,
+            folder,
+            rights,
+            http,
+            files,
+            roster,
+            problems,
+            worker_clocks,
+        }))
     }
 
     /// Starts the work. Call it before the node serves.
@@ -199,6 +212,7 @@ impl Lifecycle for KeeperLifecycle {
     async fn health(&self) -> Health {
         let mut health = Health::default();
         health.problems.extend(lock(&self.0.problems).values().cloned());
+        health.problems.extend(lock(&self.0.worker_clocks).problem());
         health
     }
 

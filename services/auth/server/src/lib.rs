@@ -21,6 +21,7 @@
 mod access;
 mod accounts;
 mod app_login;
+pub mod clock;
 mod console;
 pub mod folder;
 mod gate;

@@ -4,6 +4,7 @@
 
 mod accounts;
 mod apps;
+mod clocks;
 mod members;
 mod slips;
 mod tokens;

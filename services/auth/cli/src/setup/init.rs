@@ -201,6 +201,7 @@ fn set_up(args: &InitArgs, home: &Home) -> Result<Node> {
             "--name {name:?} is neither the name nor the address of a host"
         )));
     }
+    synod_auth_server::clock::check().map_err(refused)?;
     home.check_unused()?;
 
     // A restore on a former member keeps the authority, so that clients need no new certificates.

@@ -285,8 +285,9 @@ async fn update(home: &Home) -> Result<()> {
     }
 
     let known = json!((roster.cluster, roster.version)).to_string();
+    let route = format!("directory?time_s={}", synod_io::clock::now_s());
     let directory: Directory =
-        connector(home, Login::Certificate)?.scope(nodes.ask("directory", &known)).await?;
+        connector(home, Login::Certificate)?.scope(nodes.ask(&route, &known)).await?;
     if let Some(other) = &directory.roster {
         if other.cluster == roster.cluster && other.version < roster.version {
             return Ok(());
