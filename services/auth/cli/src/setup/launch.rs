@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use rustix::process::Signal;
+use rustix::fs::Mode;
+use rustix::process::{Signal, umask};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::stop_signal;
 use synod_cli::note;
@@ -40,11 +41,14 @@ pub(super) enum Way {
 }
 
 impl Way {
-    /// Chooses a way, and checks that it can work. Changes nothing.
+    /// Chooses a way, and checks that it can work. Changes no file.
     pub(super) fn of(args: &MachineArgs, home: &Home) -> Result<Self> {
         match (args.detach, args.foreground) {
             (true, _) => Ok(Self::Background),
             (_, false) if systemd::is_usable(home) => {
+                // The unit's user must pass every folder that root now creates, and read the
+                // settings there. Keys and data get private modes of their own.
+                umask(Mode::WGRP | Mode::WOTH);
                 systemd::check_program().map(|()| Self::Systemd)
             }
             _ => Ok(Self::Foreground),
