@@ -158,7 +158,8 @@ impl Shared {
             }
             if let Some(user) = &self.setup.user {
                 user.apply(&mut process, &self.sandbox, self.closed.as_deref(), workdir)?;
-            } else if let Some(dir) = workdir.filter(|dir| dir.is_dir()) {
+            } else if let Some(dir) = workdir.filter(|dir| dir.join(".").is_dir()) {
+                // Looking up "." needs the right to enter, which the unit's user lacks for /root.
                 process.current_dir(dir);
             }
             let group = self.children.spawn(process, variable)?;
