@@ -138,13 +138,13 @@ fn mount(call: &Call) -> io::Result<bool> {
     let mut child =
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log).process_group(0).spawn()?;
     let output = child.stdout.take().expect("the output is piped");
-    if BufReader::new(output).read_line(&mut String::new())? > 0 {
-        return Ok(true);
+    let is_mounted = BufReader::new(output).read_line(&mut String::new())? > 0;
+    if let Some(mut messages) = child.stderr.take() {
+        // A running mount keeps the pipe open, so the copy must end with what is there already.
+        rustix::io::ioctl_fionbio(&messages, is_mounted)?;
+        io::copy(&mut messages, &mut io::stderr()).ok();
     }
-    if let Some(mut reason) = child.stderr.take() {
-        io::copy(&mut reason, &mut io::stderr())?;
-    }
-    child.wait().map(|_| false)
+    if is_mounted { Ok(true) } else { child.wait().map(|_| false) }
 }
 
 /// The source of the live FUSE mount at `directory`, [escaped](escape).

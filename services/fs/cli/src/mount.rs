@@ -89,6 +89,9 @@ pub(crate) async fn mount(client: &Client, args: MountArgs, json: bool) -> Resul
             return Err(crate::failure(Exit::NotDone, directory, format!("{error}; {hint}")));
         }
     };
+    if !mounted.has_connected() {
+        synod_cli::note!("The cluster does not answer. Calls in {directory} wait until it does.");
+    }
     match json {
         true => print_json(&json!({ "path": args.root, "mounted": directory.to_string() })),
         false => outln!("mounted {} on {directory}; Ctrl-C unmounts it", args.root),

@@ -2,7 +2,7 @@
 
 use std::ffi::OsStr;
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,9 +23,12 @@ use crate::node::Node;
 use crate::tree::{Entry, New};
 use crate::writes::Write;
 
+/// The state of a mount, which exists once the cluster has answered.
+pub(crate) type Connected = Arc<OnceLock<Arc<Mount>>>;
+
 /// The receiver of the kernel's requests.
 pub(crate) struct Fuse {
-    pub(crate) mount: Arc<Mount>,
+    mount: Connected,
     runtime: tokio::runtime::Handle,
     /// Whether the kernel drops cached pages when a write bypasses them, as Linux 6.6 began to.
     pub(crate) may_bypass_pages: bool,
@@ -34,7 +37,7 @@ pub(crate) struct Fuse {
 }
 
 impl Fuse {
-    pub(crate) fn new(mount: Arc<Mount>) -> Self {
+    pub(crate) fn new(mount: Connected) -> Self {
         Self {
             mount,
             runtime: tokio::runtime::Handle::current(),
@@ -43,13 +46,17 @@ impl Fuse {
         }
     }
 
+    pub(crate) fn mount(&self) -> &Arc<Mount> {
+        self.mount.get().expect("requests are read only after the cluster has answered")
+    }
+
     /// Runs `work` on this thread until it has to wait, and then as a task. Most requests never wait.
     pub(crate) fn run<F: Future<Output = ()> + Send + 'static>(
         &self,
         work: impl FnOnce(Arc<Mount>) -> F,
     ) {
         let _context = self.runtime.enter();
-        let mut work = Box::pin(work(self.mount.clone()));
+        let mut work = Box::pin(work(self.mount().clone()));
         if work.as_mut().now_or_never().is_none() {
             self.runtime.spawn(work);
         }
@@ -67,7 +74,7 @@ impl Fuse {
     }
 
     pub(crate) fn start_make(&self, parent: INodeNo, name: &OsStr, new: New, reply: ReplyEntry) {
-        let entry = self.mount.entry(parent, name);
+        let entry = self.mount().entry(parent, name);
         self.run(async move |mount| {
             reply_entry(&mount, reply, async { mount.make(entry?, new).await }.await);
         });
@@ -105,7 +112,7 @@ impl Fuse {
         // The bytes are borrowed from the kernel's request. They are copied once if the file is free.
         let mut held = node.data.clone().try_lock_owned().ok();
         let buffered =
-            held.as_mut().and_then(|data| self.mount.try_buffer(&node, data, write, bytes));
+            held.as_mut().and_then(|data| self.mount().try_buffer(&node, data, write, bytes));
         let bytes = if buffered.is_none() { bytes.to_vec() } else { Vec::new() };
         self.run(async move |mount| {
             let mut data = match held {
@@ -186,7 +193,7 @@ impl Fuse {
             _ => return Err(Errno::EINVAL),
         };
         let (first, last) = bytes.into_inner();
-        Ok(Lock { pid, first, last, ..self.mount.session.lock(family, owner, mode) })
+        Ok(Lock { pid, first, last, ..self.mount().session.lock(family, owner, mode) })
     }
 
     /// Sets a lock. `waiter` is the number of the request, if it waits for the lock.
@@ -199,7 +206,7 @@ impl Fuse {
         reply: ReplyEmpty,
     ) {
         let interrupted = waiter.map(|request| {
-            lock(&self.mount.waiting)
+            lock(&self.mount().waiting)
                 .entry(request)
                 .or_insert_with(|| Arc::new(Notify::new()))
                 .clone()

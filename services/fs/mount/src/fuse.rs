@@ -44,19 +44,19 @@ impl Filesystem for Fuse {
 
     fn interrupt(&self, _: &Request, request: RequestId) -> Result<(), Errno> {
         // Other requests end with their timeout.
-        lock(&self.mount.waiting).get(&request.0).inspect(|waiter| waiter.notify_one());
+        lock(&self.mount().waiting).get(&request.0).inspect(|waiter| waiter.notify_one());
         Ok(())
     }
 
     fn lookup(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        let entry = self.mount.entry(parent, name);
+        let entry = self.mount().entry(parent, name);
         self.run(async move |mount| {
             reply_entry(&mount, reply, async { mount.lookup(&entry?).await }.await);
         });
     }
 
     fn forget(&self, _: &Request, inode: INodeNo, lookups: u64) {
-        self.mount.forget(inode, lookups);
+        self.mount().forget(inode, lookups);
     }
 
     fn getattr(&self, _: &Request, inode: INodeNo, handle: Option<FileHandle>, reply: ReplyAttr) {
@@ -86,8 +86,8 @@ impl Filesystem for Fuse {
     ) {
         let mut update = Update::default();
         (update.mode, update.size) = (mode.map(|mode| mode as u16 & 0o7777), size);
-        update.owner = uid.map(|uid| self.mount.owners.user(uid));
-        update.group = gid.map(|gid| self.mount.owners.group(gid));
+        update.owner = uid.map(|uid| self.mount().owners.user(uid));
+        update.group = gid.map(|gid| self.mount().owners.group(gid));
         (update.accessed, update.modified) = (accessed.map(time), modified.map(time));
         self.run(async move |mount| {
             let node = async {
@@ -102,7 +102,7 @@ impl Filesystem for Fuse {
     }
 
     fn readlink(&self, _: &Request, inode: INodeNo, reply: ReplyData) {
-        match self.mount.node(inode).map(|node| node.view().stat.kind.clone()) {
+        match self.mount().node(inode).map(|node| node.view().stat.kind.clone()) {
             Ok(Kind::Symlink(target)) => reply.data(&target),
             Ok(_) => reply.error(Errno::EINVAL),
             Err(errno) => reply.error(errno),
@@ -158,11 +158,11 @@ impl Filesystem for Fuse {
     }
 
     fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        self.start_remove(request, self.mount.entry(parent, name), FileType::RegularFile, reply);
+        self.start_remove(request, self.mount().entry(parent, name), FileType::RegularFile, reply);
     }
 
     fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        self.start_remove(request, self.mount.entry(parent, name), FileType::Directory, reply);
+        self.start_remove(request, self.mount().entry(parent, name), FileType::Directory, reply);
     }
 
     fn rename(
@@ -179,14 +179,15 @@ impl Filesystem for Fuse {
         if !RenameFlags::RENAME_NOREPLACE.contains(flags) {
             return reply.error(Errno::EINVAL);
         }
-        let (from, to) = (self.mount.entry(parent, name), self.mount.entry(new_parent, new_name));
+        let (from, to) =
+            (self.mount().entry(parent, name), self.mount().entry(new_parent, new_name));
         self.run(async move |mount| {
             reply_empty(reply, async { mount.rename(from?, to?, flags.is_empty()).await }.await);
         });
     }
 
     fn link(&self, _: &Request, inode: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        let (node, entry) = (self.mount.node(inode), self.mount.entry(parent, name));
+        let (node, entry) = (self.mount().node(inode), self.mount().entry(parent, name));
         self.run(async move |mount| {
             reply_entry(&mount, reply, async { mount.link(node?, entry?).await }.await);
         });
@@ -204,7 +205,8 @@ impl Filesystem for Fuse {
         owner: Owner,
         reply: ReplyCreate,
     ) {
-        let (entry, new) = (self.mount.entry(parent, name), New { kind: Kind::File, mode, owner });
+        let (entry, new) =
+            (self.mount().entry(parent, name), New { kind: Kind::File, mode, owner });
         self.start_create(entry, new, flags, reply);
     }
 
@@ -257,7 +259,7 @@ impl Filesystem for Fuse {
         reply: ReplyWrite,
     ) {
         let write = Write::new(Handle(handle), offset, write_flags, flags.0);
-        match self.mount.node(inode) {
+        match self.mount().node(inode) {
             Ok(node) => self.start_write(node, write, bytes, reply),
             Err(errno) => reply.error(errno),
         }
@@ -289,7 +291,7 @@ impl Filesystem for Fuse {
         _: bool,
         reply: ReplyEmpty,
     ) {
-        let node = self.mount.node(inode);
+        let node = self.mount().node(inode);
         self.run(async move |mount| {
             if let Ok(node) = node {
                 mount.release(&node, Handle(handle)).await;
@@ -309,7 +311,7 @@ impl Filesystem for Fuse {
     }
 
     fn opendir(&self, _: &Request, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
-        reply.opened(FileHandle(self.mount.open_directory()), FopenFlags::empty());
+        reply.opened(FileHandle(self.mount().open_directory()), FopenFlags::empty());
     }
 
     fn readdir(
@@ -352,7 +354,7 @@ impl Filesystem for Fuse {
         _: OpenFlags,
         reply: ReplyEmpty,
     ) {
-        lock(&self.mount.listings).remove(&handle.0);
+        lock(&self.mount().listings).remove(&handle.0);
         reply.ok();
     }
 

@@ -1,5 +1,7 @@
 //! Mounts the file system, runs the mount's background tasks, and unmounts it.
 
+use std::mem::ManuallyDrop;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Path as LocalPath, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -9,6 +11,7 @@ use std::{fmt, io};
 
 use fuser::{Config, MountOption, SessionACL};
 use nix::mount::{MntFlags, umount2};
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use synod_fs_client::inode::{Kind, Op};
 use synod_fs_client::{Client, Error, Layout, Path, Refusal, Session};
 use synod_io::sync::lock;
@@ -16,11 +19,16 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::dispatch::Fuse;
+use crate::dispatch::{Connected, Fuse};
 use crate::mount::{Mount, OpenFiles};
 
 /// Time allowed for ending the session. After that, the session ends with its timeout.
 const END_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time for which a hard mount waits for the cluster before it mounts. A wrong path or login is
+/// reported within that time, and an election fits into it.
+const START_TIMEOUT: Duration = Duration::from_secs(5);
+/// Pause between two attempts to connect after that.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The settings of a mount. Start with the default and change fields as needed.
 #[derive(Clone, Debug)]
@@ -85,15 +93,16 @@ impl std::error::Error for MountError {}
 
 /// A mounted file system. The tokio runtime that mounted it must keep running.
 pub struct Mounted {
-    mount: Arc<Mount>,
+    mount: Connected,
     directory: PathBuf,
-    /// Receives a value when the kernel has ended the connection; `None` afterwards.
+    /// Is closed when the kernel has ended the connection; `None` afterwards.
     ended: Option<oneshot::Receiver<()>>,
     _background: JoinSet<()>,
 }
 
 impl Mounted {
-    /// Mounts the file system at a local `directory`.
+    /// Mounts the file system at a local `directory`. A hard mount succeeds even if the cluster does
+    /// not answer, and its calls then wait.
     pub async fn new(
         client: &Client,
         directory: &LocalPath,
@@ -103,28 +112,37 @@ impl Mounted {
         if !directory.is_dir() {
             return Err(MountError::Local(io::ErrorKind::NotADirectory.into()));
         }
-        let config = config(&options);
-        let mount = Arc::new(connect(client, options).await.map_err(MountError::Cluster)?);
+
+        // At boot, the cluster may be down for any time. Waiting here would hold up the logins until
+        // systemd gives up, and programs would then write to the disk below the mount point.
+        let limit = if options.is_hard { START_TIMEOUT } else { Duration::MAX };
+        let mount: Connected = match timeout(limit, connect(client, &options)).await {
+            Ok(Ok(mount)) => Arc::new(mount.into()),
+            Ok(Err(Error::Unavailable(_))) if options.is_hard => Arc::default(),
+            Ok(Err(error)) => return Err(MountError::Cluster(error)),
+            Err(_) => Arc::default(),
+        };
+
         let fuse = Fuse::new(mount.clone());
-        let session = match fuser::Session::new(fuse, &directory, &config) {
+        let session = match fuser::Session::new(fuse, &directory, &config(&options)) {
             Ok(session) => session,
             Err(error) => {
-                timeout(END_TIMEOUT, mount.session.end()).await.ok();
+                if let Some(mount) = mount.get() {
+                    timeout(END_TIMEOUT, mount.session.end()).await.ok();
+                }
                 return Err(MountError::Local(error));
             }
         };
-        mount.kernel.get_or_init(|| session.notifier());
         let (end, ended) = oneshot::channel();
-        std::thread::spawn(move || {
-            if let Err(error) = session.run() {
-                tracing::error!(%error, "the connection to the kernel has failed");
-            }
-            end.send(()).ok();
-        });
         let mut background = JoinSet::new();
-        background.spawn(mount.clone().end_reservations());
-        background.spawn(mount.clone().write_back_by_age());
+        background.spawn(serve(session, mount.clone(), client.clone(), options, end));
         Ok(Self { mount, directory, ended: Some(ended), _background: background })
+    }
+
+    /// Whether the cluster has answered since the start. Until then, all calls wait.
+    #[must_use]
+    pub fn has_connected(&self) -> bool {
+        self.mount.get().is_some()
     }
 
     /// Waits until another program has unmounted the file system. Cancel safe.
@@ -141,33 +159,82 @@ impl Mounted {
     /// # Errors
     /// If the directory is still mounted, or changes are lost.
     pub async fn unmount(self) -> io::Result<()> {
-        self.mount.is_stopping.store(true, Relaxed);
+        if let Some(mount) = self.mount.get() {
+            mount.is_stopping.store(true, Relaxed);
+        }
         let (directory, is_mounted) = (self.directory, self.ended.is_some());
         let detach = move || if is_mounted { detach(&directory) } else { Ok(()) };
         let detached = tokio::task::spawn_blocking(detach).await?;
+        let Some(mount) = self.mount.get() else { return detached };
 
         // A hard mount would wait for ever.
-        let limit = if self.mount.options.is_hard {
-            self.mount.options.session_timeout
-        } else {
-            Duration::MAX
-        };
-        let is_complete = timeout(limit, self.mount.write_back_older(Duration::ZERO)).await
-            == Ok(true)
-            && !self.mount.has_unreported_loss();
-        timeout(END_TIMEOUT, self.mount.session.end()).await.ok();
+        let limit =
+            if mount.options.is_hard { mount.options.session_timeout } else { Duration::MAX };
+        let is_complete = timeout(limit, mount.write_back_older(Duration::ZERO)).await == Ok(true)
+            && !mount.has_unreported_loss();
+        timeout(END_TIMEOUT, mount.session.end()).await.ok();
         if is_complete { detached } else { Err(io::Error::other("buffered changes are lost")) }
     }
 }
 
-async fn connect(client: &Client, options: Options) -> Result<Mount, Error> {
-    // At boot, the mount may start before the nodes.
-    let root = loop {
-        match client.stat(&options.root).await {
-            Err(Error::Unavailable(_)) if options.is_hard => sleep(Duration::from_secs(1)).await,
-            root => break root?,
-        }
+/// Answers the kernel's requests once the cluster has answered, and runs the background work.
+/// Dropping `end` reports that the kernel has ended the connection.
+async fn serve(
+    session: fuser::Session<Fuse>,
+    connected: Connected,
+    client: Client,
+    options: Options,
+    end: oneshot::Sender<()>,
+) {
+    // If this task is cancelled, `unmount` has detached the mount. A dropped session would unmount
+    // the directory again, and so remove a disk that is mounted below.
+    let session = ManuallyDrop::new(session);
+
+    // The requests wait in the kernel's queue, where a signal can still kill their callers.
+    let mount = match connected.get() {
+        Some(mount) => mount,
+        None => tokio::select! {
+            mount = keep_connecting(&client, &options) => connected.get_or_init(|| mount),
+            () = disconnection(session.as_fd()) => return,
+        },
     };
+
+    mount.kernel.get_or_init(|| session.notifier());
+    std::thread::spawn(move || {
+        if let Err(error) = ManuallyDrop::into_inner(session).run() {
+            tracing::error!(%error, "the connection to the kernel has failed");
+        }
+        drop(end);
+    });
+    tokio::join!(mount.clone().end_reservations(), mount.clone().write_back_by_age());
+}
+
+/// Waits until the kernel ends the connection, without reading its requests.
+async fn disconnection(device: BorrowedFd<'_>) {
+    // Without flags, `poll` reports only an error, which for this device means that end.
+    while poll(&mut [PollFd::new(device, PollFlags::empty())], PollTimeout::ZERO) != Ok(1) {
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// Retries after a refusal too, because giving up would uncover the disk below the mount point.
+async fn keep_connecting(client: &Client, options: &Options) -> Arc<Mount> {
+    let mut logged = None;
+    loop {
+        let reason = match connect(client, options).await {
+            Ok(mount) => return mount,
+            Err(error) => error.to_string(),
+        };
+        if logged.as_ref() != Some(&reason) {
+            tracing::error!("cannot open {}, so all calls wait: {reason}", options.root);
+            logged = Some(reason);
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+async fn connect(client: &Client, options: &Options) -> Result<Arc<Mount>, Error> {
+    let root = client.stat(&options.root).await?;
     if root.kind != Kind::Directory {
         return Err(Refusal::NotADirectory.into());
     }
@@ -179,10 +246,10 @@ async fn connect(client: &Client, options: Options) -> Result<Mount, Error> {
         session.outlast_outages();
     }
 
-    let mut mount = Mount::new(client.clone(), session, open_files, options, root);
+    let mut mount = Mount::new(client.clone(), session, open_files, options.clone(), root);
     // A user with rights to one folder is denied this, and works without reservations.
     mount.may_reserve = !mount.options.is_read_only && client.perform(Op::Release).await.is_ok();
-    Ok(mount)
+    Ok(Arc::new(mount))
 }
 
 fn config(options: &Options) -> Config {

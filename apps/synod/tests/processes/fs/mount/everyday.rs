@@ -119,6 +119,22 @@ async fn a_hard_mount_waits_through_an_outage() {
 
 #[tokio::test]
 #[ignore = "ci: needs FUSE"]
+async fn a_hard_mount_covers_its_directory_before_the_cluster_is_up() {
+    if !runs_here(&["mkdir"]) {
+        return;
+    }
+    let (mut cluster, _) = start(1, "").await;
+    cluster.kill_all();
+    let mount = Mount::start(&cluster, "a", &["--hard"]);
+    let mut writer = Command::new("mkdir").arg(mount.path("early")).spawn().unwrap();
+
+    cluster.run_all();
+    assert!(writer.wait().unwrap().success());
+    assert_eq!(list(&mount.dir), ["early"]);
+}
+
+#[tokio::test]
+#[ignore = "ci: needs FUSE"]
 async fn the_helper_of_fstab_returns_once_it_has_mounted() {
     if !runs_here(&[]) {
         return;
