@@ -49,8 +49,7 @@ pub fn build(root: &Path, built: Option<&Path>) -> Outcome<PathBuf> {
     for (tool, package) in TOOLS {
         require(tool, &format!("Debian's package {package}"))?;
     }
-    let metadata = cargo_metadata::MetadataCommand::new().current_dir(root).no_deps().exec()?;
-    let target = metadata.target_directory.into_std_path_buf();
+    let target = target_folder(root)?;
     let work = emptied(target.join("dist-work"))?;
     let site = work.join("lab");
     let given = built.map(|path| Program::copy(path, &work)).transpose()?;
@@ -62,8 +61,9 @@ pub fn build(root: &Path, built: Option<&Path>) -> Outcome<PathBuf> {
 
     let release = Release { root, program, out: emptied(work.join("out"))?, work };
     let tree = archive::fill(&release, &site)?;
-    let files =
-        [archive::pack(&release, &tree)?, debian::pack(&release, &tree)?, image::pack(&release)?];
+    // Ubuntu's dpkg compresses with zstd by default, which Debian 11 and older cannot read.
+    let package = debian::pack(&release, &tree, "xz")?;
+    let files = [archive::pack(&release, &tree)?, package, image::pack(&release)?];
     let sums = output(Command::new("sha256sum").current_dir(&release.out).args(files))?;
     fs::write(release.out.join("SHA256SUMS"), sums)?;
 
@@ -71,6 +71,24 @@ pub fn build(root: &Path, built: Option<&Path>) -> Outcome<PathBuf> {
     fs::rename(&release.out, &dist)?;
     fs::remove_dir_all(&release.work)?;
     Ok(dist)
+}
+
+/// Makes the Debian package of the program at `built`, and returns its path. Unlike that of a
+/// release, it lacks the lab and is not compressed, so it takes only seconds.
+///
+/// # Errors
+/// If a tool is missing or fails.
+pub fn test_package(root: &Path, built: &Path) -> Outcome<PathBuf> {
+    let work = emptied(target_folder(root)?.join("deb"))?;
+    let program = Program::copy(built, &work)?;
+    let release = Release { root, program, out: work.clone(), work };
+    let tree = archive::fill(&release, &emptied(release.work.join("lab"))?)?;
+    Ok(release.out.join(debian::pack(&release, &tree, "none")?))
+}
+
+fn target_folder(root: &Path) -> Outcome<PathBuf> {
+    let metadata = cargo_metadata::MetadataCommand::new().current_dir(root).no_deps().exec()?;
+    Ok(metadata.target_directory.into_std_path_buf())
 }
 
 fn emptied(folder: PathBuf) -> Outcome<PathBuf> {

@@ -4,6 +4,7 @@
 //! - `cargo xtask pure` prints the names of the pure crates, one per line.
 //! - `cargo xtask lab-site DIR` builds the lab as a static site.
 //! - `cargo xtask dist [PROGRAM]` makes the files of a release, from a new build or from `PROGRAM`.
+//! - `cargo xtask deb PROGRAM` makes a Debian package for tests, and prints its path.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -21,9 +22,10 @@ fn main() -> ExitCode {
         (Some("pure"), _) => pure(&root),
         (Some("lab-site"), Some(site)) if std::env::args().len() == 3 => lab_site(&root, site),
         (Some("dist"), program) if std::env::args().len() <= 3 => dist(&root, program),
+        (Some("deb"), Some(program)) if std::env::args().len() == 3 => deb(&root, program),
         _ => {
             eprintln!(
-                "usage: cargo xtask tidy | api | lines | pure | lab-site DIR | dist [PROGRAM]"
+                "usage: cargo xtask tidy | api | lines | pure | lab-site DIR | dist [PROGRAM] | deb PROGRAM"
             );
             return ExitCode::from(2);
         }
@@ -37,6 +39,11 @@ fn main() -> ExitCode {
 
 fn api(root: &Path) -> Result<(), Box<dyn Error>> {
     print!("{}", xtask::api::list(&Repository::read(root)?));
+    Ok(())
+}
+
+fn deb(root: &Path, program: &Path) -> Result<(), Box<dyn Error>> {
+    println!("{}", xtask::dist::test_package(root, program)?.display());
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 //! The Debian package: the archive's tree in `/usr`, with the units and the user `synod`.
 
+use std::ffi::OsString;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -8,11 +9,8 @@ use super::run::{output, run};
 use super::{Outcome, Release, write};
 use crate::site::copy_files;
 
-const UNITS: [&str; 4] =
-    ["synod.service", "synod-job-worker.service", "synod-elect@.service", "synod-vm@.service"];
-
 /// Builds the package from the archive's `tree`, and returns its name.
-pub(super) fn pack(release: &Release<'_>, tree: &Path) -> Outcome<String> {
+pub(super) fn pack(release: &Release<'_>, tree: &Path, compressor: &str) -> Outcome<String> {
     let package = release.work.join("package");
     let share = package.join("usr/share");
     copy_files(tree, &package.join("usr"))?;
@@ -22,9 +20,8 @@ pub(super) fn pack(release: &Release<'_>, tree: &Path) -> Outcome<String> {
     fs::copy(release.root.join("LICENSE"), share.join("doc/synod/copyright"))?;
     run(Command::new("gzip").args(["-9", "--no-name", "--recursive"]).arg(share.join("man")))?;
 
-    for unit in UNITS {
-        let text = fs::read_to_string(release.root.join("deploy/systemd").join(unit))?;
-        write(&package.join("lib/systemd/system").join(unit), packaged_unit(&text))?;
+    for (name, text) in services(release.root)? {
+        write(&package.join("lib/systemd/system").join(name), packaged_unit(&text))?;
     }
     fs::create_dir_all(package.join("etc/synod"))?;
 
@@ -42,12 +39,23 @@ pub(super) fn pack(release: &Release<'_>, tree: &Path) -> Outcome<String> {
     fs::write(package.join("DEBIAN/control"), control)?;
     run(Command::new("chmod").args(["-R", "u=rwX,go=rX"]).arg(&package))?;
 
-    // Ubuntu's dpkg compresses with zstd by default, which Debian 11 and older cannot read.
     let name = format!("synod_{version}_{architecture}.deb");
     let mut dpkg = Command::new("dpkg-deb");
-    dpkg.args(["--root-owner-group", "-Zxz", "--build"]);
+    dpkg.args(["--root-owner-group", &format!("-Z{compressor}"), "--build"]);
     run(dpkg.arg(&package).arg(release.out.join(&name)))?;
     Ok(name)
+}
+
+/// The name and the text of each service's unit. The other files of that folder are examples.
+fn services(root: &Path) -> Outcome<Vec<(OsString, String)>> {
+    let mut services = Vec::new();
+    for entry in fs::read_dir(root.join("deploy/systemd"))? {
+        let entry = entry?;
+        if entry.path().extension().is_some_and(|extension| extension == "service") {
+            services.push((entry.file_name(), fs::read_to_string(entry.path())?));
+        }
+    }
+    Ok(services)
 }
 
 /// A unit with the package's path of the program, and without the advice on copying it by hand.
@@ -62,8 +70,7 @@ mod tests {
 
     #[test]
     fn every_unit_starts_the_program_of_the_package() {
-        for unit in UNITS {
-            let text = fs::read_to_string(crate::root().join("deploy/systemd").join(unit)).unwrap();
+        for (_, text) in services(&crate::root()).unwrap() {
             let packaged = packaged_unit(&text);
             assert!(packaged.contains("\nExecStart=/usr/bin/synod "), "{packaged}");
             assert!(!packaged.contains("/usr/local") && !packaged.contains("Install as"));
