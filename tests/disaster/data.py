@@ -4,20 +4,15 @@ import contextlib
 import json
 import pathlib
 import random
-import sys
 
-from hosts import NODES, OPERATOR, Hosts, address, until
+from hosts import NODES, OPERATOR, Hosts, address, expect
+from systems import until
 
 # With as many instances as hosts, survivors have tasks too.
 INSTANCES = 5
 CHUNK_BYTES = 131072
 # The manual's survivors.
 SURVIVORS = {1, 2}
-
-
-def expect(what: str, found: object, expected: object) -> None:
-    if found != expected:
-        sys.exit(f"FAILED: {what}: expected {expected}, but found {found}")
 
 
 class Data:
@@ -178,5 +173,5 @@ class Data:
             for pid in self.hosts.processes(host):
                 with contextlib.suppress(OSError):
                     processes += pathlib.Path(f"/proc/{pid}/cmdline").read_text().split("\0")[:2] == ["sleep", "86400"]
-        listed = sum(task["state"] == "running" and task["is_connected"] for task in self.hosts.objects("tasks ps")[0])
+        listed = sum(task["state"] == "running" and task["is_connected"] for task in self.hosts.objects("tasks ps"))
         return bool(processes == listed == INSTANCES)

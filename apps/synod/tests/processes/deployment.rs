@@ -167,7 +167,7 @@ async fn systemd_restarts_a_node_whose_certificate_is_out_of_date() {
     assert!(unit.contains("\nStartLimitIntervalSec=0\n"));
 }
 
-/// No test runs systemd or a kubelet, so only the files can show these settings.
+/// No test has the clock, rights and cgroups that these settings act on, so only the files show them.
 #[test]
 #[ignore = "ci: starts real processes"]
 fn the_shipped_files_allow_for_wrong_clocks_killed_tasks_and_the_check_of_callers() {

@@ -1,6 +1,6 @@
 //! Clusters from `synod init` and `synod join`. Each machine has a folder, and its own loopback address.
 //!
-//! `tests/disaster/three-machines` does the same in network namespaces, with systemd's stand-in and real clients.
+//! `tests/disaster/three-machines` does the same in containers, with systemd and real clients.
 
 mod accounts;
 mod apps;
