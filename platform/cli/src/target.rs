@@ -7,7 +7,10 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use synod_client::{KvClient, OpenError, Operator, Options, ask_admin};
 use synod_cluster::config::{Cluster, is_host_and_port};
-use synod_cluster::discovery::{default_file, in_reach, joined, local, runner_of, serves};
+use synod_cluster::discovery::{
+    SYSTEM_HOME, TLS_FOLDER, default_file, in_reach, joined, local, runner_of, serves,
+};
+use synod_cluster::layout::CLUSTER_FILE;
 use synod_cluster::lock::Holder;
 use synod_engine::{ClusterId, FoundingId, NodeId};
 use synod_lifecycle::{AdminReply, AdminRequest};
@@ -130,11 +133,7 @@ impl ClusterArgs {
                 let what = format!("{name} is neither a file nor addresses host:port,host:port");
                 return Err(Failure::usage(what));
             }
-            None => default_file()?.ok_or_else(|| {
-                let what = "no cluster is running here; `synod up` starts one, and --cluster names \
-                            another";
-                Failure::new(Exit::Unreachable, what)
-            })?,
+            None => default_file()?.ok_or_else(no_cluster)?,
         };
         let cluster = Cluster::read(&file)?;
         cluster.connector()?.install();
@@ -143,6 +142,22 @@ impl ClusterArgs {
         let runner = runner_of(&file);
         Ok(Target { addresses, cluster: Some(cluster), runner, options, deadline })
     }
+}
+
+/// The failure of a command that finds no cluster. That of the machine may be hidden from this user.
+fn no_cluster() -> Failure {
+    let file = Path::new(SYSTEM_HOME).join(TLS_FOLDER).join(CLUSTER_FILE);
+    let what = match file.try_exists() {
+        Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => format!(
+            "this machine belongs to a cluster, but you may not read {}; use sudo, or get your own \
+             login with `sudo synod access invite --user USER`",
+            file.display()
+        ),
+        _ => {
+            "no cluster is running here; `synod up` starts one, and --cluster names another".into()
+        }
+    };
+    Failure::new(Exit::Unreachable, what)
 }
 
 /// Adds the cause to a failure if the cluster waits for the end of an upgrade, or is another
