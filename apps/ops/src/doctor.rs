@@ -4,6 +4,7 @@
 //! need none: each reports its own problems through its lifecycle. `report` groups the findings by
 //! their causes.
 
+mod addresses;
 mod cluster;
 pub(crate) mod console;
 mod elections;
@@ -54,7 +55,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("members", cluster::members),
     ("leaders", cluster::leaders),
     ("links", cluster::links),
-    ("connections", services::connections),
+    ("connections", addresses::connections),
     ("lag", cluster::lag),
     ("versions", cluster::versions),
     ("certificates", cluster::certificates),
@@ -78,6 +79,8 @@ struct Examined {
     healths: Vec<(u64, std::result::Result<NodeHealth, ErrorMessage>)>,
     /// The ports of other members that each member cannot reach.
     unreachable: Vec<(u64, Unreachable)>,
+    /// The ports for clients that this machine cannot reach.
+    unreachable_here: Vec<Unreachable>,
     /// The comparisons of replicas that were asked for, and had no result.
     uncompared: Vec<Finding>,
     /// The nodes that wait for a volume, each with its reason.
@@ -124,6 +127,7 @@ pub(crate) async fn run(args: &NodesArgs) -> Result<Exit> {
         tokio::time::sleep(REPEAT_PAUSE).await;
         examined = examine(&target).await?;
     }
+    examined.unreachable_here = addresses::probe(&target, &examined.survey).await;
     let waiting = find_waiting(examined.survey.silent.keys().map(String::as_str)).await;
     examined.without_volume =
         waiting.into_iter().map(|found| (found.node.0, found.reason)).collect();

@@ -1,9 +1,10 @@
 //! Tests whether this node can reach the ports of the other members, of their services, and of the
-//! services' processes outside the members.
+//! services' processes outside the members. `doctor` repeats the test for the ports of clients.
 //!
 //! Nodes use the client port to change the cluster's state, and the HTTP port to forward requests,
 //! copy chunks and run tasks. The peer port needs no probe: `/status` shows its sessions.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
@@ -42,32 +43,60 @@ pub struct Unreachable {
     /// Whether the port belongs to a process outside the members, which `port` then names.
     #[serde(default)]
     pub is_outside: bool,
+    /// Whether the port answers, but its TLS is refused.
+    #[serde(default)]
+    pub is_refused: bool,
 }
+
+/// A port, and the member that has it. `None` stands for a process outside the members.
+pub type PublishedPort = (Option<u64>, AnnouncedPort);
 
 impl HttpServer {
     pub(crate) async fn probe_connections(&self) -> Vec<Unreachable> {
         let mut others = list_members(self);
         others.retain(|member| member.node != self.common.node.0);
         let members = join_all(others.into_iter().map(probe_member));
-        let (members, outside) = join(members, self.probe_outside()).await;
+        let outside = async { probe_ports(self.outside_ports().await).await };
+        let (members, outside) = join(members, outside).await;
         members.into_iter().flatten().chain(outside).collect()
     }
 
-    async fn probe_outside(&self) -> Vec<Unreachable> {
-        // Behind a firewall every probe takes its whole timeout. The first findings then suffice.
-        let deadline = sleep(2 * CONNECT_TIMEOUT);
+    /// The ports of this node, and those outside the members that it knows, to which clients connect.
+    pub(crate) async fn ports_for_clients(&self) -> Vec<PublishedPort> {
+        let mut ports = self.outside_ports().await;
+        let own = list_members(self).into_iter().find(|member| member.node == self.common.node.0);
+        if let Some(Member { node, client, http, ports: of_services, .. }) = own {
+            let shared = [("client", client), ("http", http)].into_iter();
+            let shared = shared.filter_map(|(name, address)| {
+                Some(AnnouncedPort::for_nodes(name, address?).also_for_clients().with_tls())
+            });
+            ports.extend(shared.chain(of_services).map(|port| (Some(node), port)));
+        }
+        ports.retain(|(_, port)| port.has_clients);
+        ports
+    }
+
+    async fn outside_ports(&self) -> Vec<PublishedPort> {
         // A service that does not answer is reported by the check of its health.
         let lists = Vec::from_iter(
             self.present().map(|hosted| timeout(CONNECT_TIMEOUT, hosted.lifecycle.outside_ports())),
         );
         let lists = join_all(lists).await;
-
-        let probes =
-            Vec::from_iter(lists.into_iter().flatten().flatten().map(|port| probe(None, port)));
-        let results = stream::iter(probes).buffer_unordered(MAX_OUTSIDE_PROBES);
-        let results: Vec<_> = results.take_until(deadline).collect().await;
-        results.into_iter().flatten().collect()
+        lists.into_iter().flatten().flatten().map(|port| (None, port)).collect()
     }
+}
+
+/// Connects to each address once, with the current connector's TLS. Returns the failures.
+pub async fn probe_ports(mut ports: Vec<PublishedPort>) -> Vec<Unreachable> {
+    ports.sort_by(|(_, one), (_, other)| one.address.cmp(&other.address));
+    ports.dedup_by(|(_, one), (_, other)| one.address == other.address);
+
+    // Behind a firewall every probe takes its whole timeout. The first findings then suffice.
+    let deadline = sleep(2 * CONNECT_TIMEOUT);
+    let probes = Vec::from_iter(ports.into_iter().map(|(member, port)| probe(member, port)));
+    let results = stream::iter(probes).buffer_unordered(MAX_OUTSIDE_PROBES);
+    let results: Vec<_> = results.take_until(deadline).collect().await;
+    results.into_iter().flatten().collect()
 }
 
 async fn probe_member(Member { node, client, http, .. }: Member) -> Vec<Unreachable> {
@@ -100,15 +129,12 @@ async fn announced_at(address: &str) -> Option<Vec<AnnouncedPort>> {
 }
 
 async fn probe(member: Option<u64>, port: AnnouncedPort) -> Option<Unreachable> {
-    let AnnouncedPort { name, address, only_for_clients } = port;
-    let error = match timeout(
-        CONNECT_TIMEOUT,
-        TcpStream::connect(&*synod_tls::address::resolvable(&address)),
-    )
-    .await
-    {
-        Ok(connected) => connected.err()?.to_string(),
-        Err(_) => "the connection timed out".to_owned(),
+    let AnnouncedPort { name, address, only_for_clients, has_tls, .. } = port;
+    let target = synod_tls::address::resolvable(&address).into_owned();
+    let (error, is_refused) = match timeout(CONNECT_TIMEOUT, TcpStream::connect(target)).await {
+        Ok(Ok(_)) if has_tls => (tls_refusal(&address).await?, true),
+        Ok(connected) => (connected.err()?.to_string(), false),
+        Err(_) => ("the connection timed out".to_owned(), false),
     };
     Some(Unreachable {
         node: member.unwrap_or(0),
@@ -117,5 +143,14 @@ async fn probe(member: Option<u64>, port: AnnouncedPort) -> Option<Unreachable> 
         error,
         only_for_clients,
         is_outside: member.is_none(),
+        is_refused,
     })
+}
+
+/// The reason why the TLS of a port is refused. A slow handshake is none, as other checks report a busy process.
+async fn tls_refusal(address: &str) -> Option<String> {
+    let connector = Connector::current();
+    connector.tls()?;
+    let error = timeout(CONNECT_TIMEOUT, connector.connect(address)).await.ok()?.err()?;
+    (error.kind() == ErrorKind::PermissionDenied).then(|| error.to_string())
 }

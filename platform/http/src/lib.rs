@@ -87,7 +87,7 @@ pub use bodies::{exempt_body, reads_in_turn};
 pub use buffers::{BufferCharge, Buffers};
 pub use caller::{Caller, Denial, IdPermutation};
 pub use calls::{Calls, JsonRequest};
-pub use connections::Unreachable;
+pub use connections::{PublishedPort, Unreachable, probe_ports};
 pub use faults::contain_panics;
 pub use forward::follow_redirect;
 pub use http::{ConsoleRoutes, HttpLimits, HttpServer, NodeAddresses};

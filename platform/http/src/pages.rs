@@ -10,6 +10,7 @@
 //! | `/health/services` | the problems and the disk usage of every service, as JSON |
 //! | `/health/replicas` | `POST` compares the replicas of every service |
 //! | `/health/connections` | the ports of other members that this node cannot reach, as JSON |
+//! | `/health/addresses` | the ports that this node publishes to clients, as JSON |
 
 use std::collections::BTreeMap;
 
@@ -40,6 +41,7 @@ pub(crate) fn routes(server: &HttpServer) -> Router {
         .route("/health/services", get(health))
         .route("/health/replicas", post(crate::comparisons::compare))
         .route("/health/connections", get(connections))
+        .route("/health/addresses", get(addresses))
         .route("/debug/router", get(router))
         .with_state(server.clone())
 }
@@ -91,6 +93,10 @@ async fn health(
 
 async fn connections(State(server): State<HttpServer>) -> Response {
     json(&server.probe_connections().await)
+}
+
+async fn addresses(State(server): State<HttpServer>) -> Response {
+    json(&server.ports_for_clients().await)
 }
 
 async fn metrics(State(server): State<HttpServer>, headers: HeaderMap) -> Response {
@@ -175,7 +181,7 @@ pub(crate) struct Member {
     pub(crate) http: Option<String>,
     /// The ports of services. A node knows only its own.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    ports: Vec<AnnouncedPort>,
+    pub(crate) ports: Vec<AnnouncedPort>,
     hidden: bool,
     incarnation: Option<String>,
 }

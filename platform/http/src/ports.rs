@@ -8,18 +8,42 @@ pub struct AnnouncedPort {
     pub(crate) name: String,
     pub(crate) address: String,
     pub(crate) only_for_clients: bool,
+    /// Whether clients connect to the port. 0.1.5 sends neither this field nor the next.
+    #[serde(default)]
+    pub(crate) has_clients: bool,
+    /// Whether the port has the cluster's TLS, if there is any.
+    #[serde(default)]
+    pub(crate) has_tls: bool,
 }
 
 impl AnnouncedPort {
     /// A port that other nodes must reach.
     #[must_use]
     pub fn for_nodes(name: &str, address: String) -> Self {
-        Self { name: name.into(), address, only_for_clients: false }
+        Self {
+            name: name.into(),
+            address,
+            only_for_clients: false,
+            has_clients: false,
+            has_tls: false,
+        }
     }
 
     /// A port that only clients use.
     #[must_use]
     pub fn for_clients(name: &str, address: String) -> Self {
-        Self { only_for_clients: true, ..Self::for_nodes(name, address) }
+        Self { only_for_clients: true, ..Self::for_nodes(name, address).also_for_clients() }
+    }
+
+    /// Marks a port that clients must reach too.
+    #[must_use]
+    pub fn also_for_clients(self) -> Self {
+        Self { has_clients: true, ..self }
+    }
+
+    /// Marks a port that has the cluster's TLS, so that probes check its certificate.
+    #[must_use]
+    pub fn with_tls(self) -> Self {
+        Self { has_tls: true, ..self }
     }
 }

@@ -189,6 +189,27 @@ fn a_blocked_port_is_found_unless_its_node_is_down() {
 }
 
 #[test]
+fn a_port_that_only_this_machine_misses_is_a_warning_unless_its_certificate_is_refused() {
+    fn disk(is_refused: bool) -> Unreachable {
+        let port = json!({ "node": 0, "port": "disk 7", "address": "d:7400", "error": "why" });
+        let mut port: Unreachable = serde_json::from_value(port).unwrap();
+        (port.is_outside, port.is_refused) = (true, is_refused);
+        port
+    }
+    let what = "connections: a client on this machine cannot use the port of disk 7, d:7400: why";
+    let blocked = found(|examined| examined.unreachable_here = vec![disk(false)]);
+    assert_eq!(blocked, [format!("Warning {what}")]);
+    let refused = found(|examined| examined.unreachable_here = vec![disk(true)]);
+    assert_eq!(refused, [format!("Problem {what}")]);
+
+    let everywhere = found(|examined| {
+        examined.unreachable = vec![(1, disk(false))];
+        examined.unreachable_here = vec![disk(false)];
+    });
+    assert!(everywhere.len() == 1 && everywhere[0].contains("from node 1"), "{everywhere:?}");
+}
+
+#[test]
 fn a_problem_that_several_nodes_report_is_shown_once_with_its_files() {
     let lost = Problem::error("lost", "1 file is lost", "restore it").affecting(1, ["/a"]);
     let mut health = NodeHealth::default();

@@ -126,6 +126,8 @@ impl Lifecycle for FileLifecycle {
         running
             .map(|(id, disk)| {
                 AnnouncedPort::for_nodes(&format!("disk {}", id.0), disk.server.address)
+                    .also_for_clients()
+                    .with_tls()
             })
             .collect()
     }

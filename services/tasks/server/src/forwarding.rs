@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::join_all;
+use synod_http::AnnouncedPort;
 use synod_io::sync::lock;
 use synod_lifecycle::Problem;
 use synod_tasks_client::link::PortStates;
@@ -45,6 +46,24 @@ pub(crate) fn sample_targets(cluster: &Cluster) -> Vec<Target> {
     let firsts =
         targets.filter(|target| agents.remove(&(target.host.clone(), target.confirm_port)));
     firsts.take(MAX_PROBED).collect()
+}
+
+/// The `confirm_port` of each connected agent, at the host that is published for its tasks.
+pub(crate) fn agent_ports(cluster: &Cluster) -> Vec<AnnouncedPort> {
+    // Without fixed ports, only the clients of apps connect to an agent's machine.
+    let has_routes = !cluster.registry.routes().is_empty();
+    let announce = if has_routes { AnnouncedPort::for_nodes } else { AnnouncedPort::for_clients };
+
+    let connected =
+        cluster.agents.iter().filter(|(_, view)| view.link.is_some() && !view.is_silent);
+    let ports = connected.filter_map(|(id, _)| {
+        let info = &cluster.admission(id).info;
+        let (host, port) = (info.hostname.trim_matches(['[', ']']), info.confirm_port()?);
+        let address =
+            if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+        Some(announce(&format!("agent {host}"), address).also_for_clients())
+    });
+    ports.collect()
 }
 
 /// The agents whose tasks accept connections, but whose `confirm_port` does not. Their instances look

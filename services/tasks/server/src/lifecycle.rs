@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use synod_engine::NodeId;
 use synod_http::backup::external::ExternalData;
-use synod_http::{Lifecycle, Page, Setup};
+use synod_http::{AnnouncedPort, Lifecycle, Page, Setup};
 use synod_io::task::{spawn_blocking, spawn_read_only};
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
 use synod_tasks_agent::{Config, Failures};
@@ -15,7 +15,7 @@ use synod_tasks_core::master::{Input, Output};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout};
 
-use crate::forwarding::{blocked_confirm_ports, sample_targets};
+use crate::forwarding::{agent_ports, blocked_confirm_ports, sample_targets};
 use crate::periodic;
 use crate::pump::Front;
 
@@ -133,6 +133,10 @@ impl Lifecycle for TasksLifecycle {
     /// The agent's process owns the sandboxes. It checks the same reserve every two seconds, and then removes those of
     /// ended containers and trims the logs of the others.
     async fn reclaim(&self) {}
+
+    async fn outside_ports(&self) -> Vec<AnnouncedPort> {
+        self.look(agent_ports).await.unwrap_or_default()
+    }
 
     fn page(&self) -> Option<Page> {
         let modules = &[

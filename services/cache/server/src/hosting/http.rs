@@ -25,7 +25,8 @@ pub(super) fn shown(control: &Arc<Control>) -> Hosted {
         let state = control.state();
         let Some(host) = state.survey.host(control.me) else { return Vec::new() };
         vec![
-            AnnouncedPort::for_nodes("cache cluster", host.addresses.cluster.clone()),
+            AnnouncedPort::for_nodes("cache cluster", host.addresses.cluster.clone())
+                .also_for_clients(),
             AnnouncedPort::for_clients("cache plain", host.addresses.plain.clone()),
         ]
     })
