@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `home` | the folders of the configuration and of the data |
 //! | `address` | finds the machine's address |
+//! | `proof` | answers the call by which the cluster proves that address |
 //! | `admission` | verifies the cluster, and uses a token |
 //! | `launch`, `systemd` | start the node |
 //! | `runners` | installs the units that run apps and jobs |
@@ -23,6 +24,7 @@ pub(crate) mod init;
 pub(crate) mod join;
 pub(crate) mod launch;
 mod membership;
+mod proof;
 mod runners;
 mod systemd;
 mod task_settings;

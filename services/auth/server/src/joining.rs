@@ -5,7 +5,8 @@
 //!     │ hello(id of the token), server not verified                │
 //!     │◀─ authorities, members' keys, signed with the token's hash │
 //!     │ checks the pinned authority and the signature              │
-//!     │ join(secret, public key), to a member's key only           │
+//!     │ join(secret, public key, address), to a member's key only  │
+//!     │◀─ a challenge at that address, which the key signs         │
 //!     │◀─ certificate, roster; for a member, the authority's key   │
 //! ```
 
@@ -15,6 +16,7 @@ use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::{RawQuery, State};
 use synod_cluster::config::is_host_and_port;
+use synod_consensus::{Index, StateMachine};
 use synod_engine::NodeId;
 use synod_http::Caller;
 use synod_io::clock;
@@ -23,6 +25,8 @@ use synod_rights::trust::{Admission, Holder, Invitation, Role, Roster, TrustComm
 use synod_rights::{Digest, NODE, Rights};
 use synod_tls::{address, issuing};
 
+use crate::access::{describe, dismissal};
+use crate::callback;
 use crate::folder::Folder;
 use crate::keeper::Keeper;
 use crate::refusal::{Answer, Refusal, parse, respond};
@@ -81,7 +85,8 @@ impl Keeper {
                     "node {old} is running; join without --replace, and then `synod members remove {old}`"
                 )));
             }
-            if own_id.is_none() && !self.is_member(old) {
+            // Only a node that has been started can have removed that member itself.
+            if join.node.is_none() && !self.is_member(old) {
                 return Err(Refusal::refused(format!("node {old} is no member")));
             }
         }
@@ -95,6 +100,32 @@ impl Keeper {
             ))),
             None => Ok(()),
         }
+    }
+
+    /// Calls a machine back at the address that the cluster is about to publish. `is_known` says that
+    /// the cluster has this address of the machine already, whose process may hold the ports.
+    async fn prove(&self, join: &Join, address: &str, is_known: bool) -> Result<(), Refusal> {
+        if join.ports.is_empty() && !is_known {
+            return Err(Refusal::refused(
+                "the cluster must call this machine back at its address; upgrade synod on the \
+                 machine, or stop it if it is running there",
+            ));
+        }
+        callback::call(address, &join.ports, &join.key).await.map_err(|why| {
+            Refusal::refused(format!(
+                "node {} has called this machine back, but {why}; open that port in the firewall, or \
+                 name the address that the members reach in --address; behind NAT, give the public \
+                 one, and forward the port",
+                self.node.id
+            ))
+        })
+    }
+
+    /// The addresses that the node's services give to their clients.
+    fn service_ports(&self) -> Vec<String> {
+        let ports = self.node.services.profiles().flat_map(|profile| profile.addresses(&self.node));
+        let addresses = ports.flatten().map(|port| port.announced);
+        addresses.filter(|address| is_host_and_port(address)).collect()
     }
 }
 
@@ -113,15 +144,17 @@ pub(crate) async fn hello(State(keeper): State<Arc<Keeper>>, body: Bytes) -> Ans
     let id: String = parse(&body)?;
     let (rights, roster) = keeper.current().await?;
     let members = roster.holders.iter().filter(|(_, holder)| holder.role() == Role::Member);
+    let found = rights.invitations().iter().find(|(digest, _)| token_id(digest) == id);
     let introduction = Introduction {
         lineage: roster.lineage,
         authorities: roster.authorities.iter().map(|known| known.certificate.clone()).collect(),
         members: members.map(|(key, _)| key.clone()).collect(),
         services: keeper.node.services.names().map(str::to_owned).collect(),
+        node: found.map(|_| keeper.node.me().clone()),
+        service_ports: found.map(|_| keeper.service_ports()).unwrap_or_default(),
     };
     let introduction = serde_json::to_string(&introduction).map_err(Refusal::unavailable)?;
 
-    let found = rights.invitations().iter().find(|(digest, _)| token_id(digest) == id);
     let (digest, invitation): (Option<&Digest>, _) = found.unzip();
     let signature = check_token(invitation)
         .map(|_| Hello::sign(digest.expect("it has an invitation"), &introduction));
@@ -151,6 +184,8 @@ pub(crate) async fn join(State(keeper): State<Arc<Keeper>>, body: Bytes) -> Answ
         return Err(Refusal::refused(format!("{host} is a name of the members, in public_cert")));
     }
 
+    let recorded = roster.holders.get(&join.key).filter(|holder| holder.role() == *role);
+    let has_moved = matches!(recorded, Some(Holder::Worker { host: old, .. }) if *old != host);
     let members = keeper.group.status().log.members;
     let admission = Admission {
         invitation,
@@ -160,12 +195,30 @@ pub(crate) async fn join(State(keeper): State<Arc<Keeper>>, body: Bytes) -> Answ
         last_member: members.iter().map(|member| member.node).max().map_or(0, |NodeId(id)| id),
         expires_s: clock::now_s() + USER_LIFETIME_S,
     };
-    keeper.propose(&TrustCommand::Admit(admission)).await?;
+
+    // A worker's new host must pass the same checks as its first one.
+    let mut commands = Vec::from_iter(has_moved.then(|| dismissal(&join.key)));
+    commands.push(TrustCommand::Admit(admission));
+    rehearse(&rights, &commands)?;
+
+    // A storage node is admitted again under a new name, which ends its certificate for the old host.
+    // If only the dismissal takes effect, a repeated request admits the key as a new one. An agent
+    // keeps its record: its certificate has no host, and its tasks are bound to its name.
+    let is_renamed = has_moved && matches!(role, Role::Worker(service) if service == "fs");
+    commands.retain(|command| is_renamed || matches!(command, TrustCommand::Admit(_)));
+    match role {
+        Role::Member => keeper.prove(&join, address, join.node.is_some()).await?,
+        Role::Worker(_) => keeper.prove(&join, address, recorded.is_some() && !is_renamed).await?,
+        Role::User(_) => {}
+    }
+    for command in &commands {
+        keeper.propose(command).await?;
+    }
     keeper.apply().await;
 
     let (_, roster) = keeper.own_authority()?;
     let holder = roster.holders.get(&join.key).ok_or_else(|| Refusal::refused(UNKNOWN_TOKEN))?;
-    let (token, name) = (token_id(&invitation), crate::access::describe(holder));
+    let (token, name) = (token_id(&invitation), describe(holder));
     tracing::warn!(target: "audit", token, address, "changed: admit {name}");
 
     let issuer = folder.issuer(&roster)?;
@@ -182,8 +235,18 @@ pub(crate) async fn join(State(keeper): State<Arc<Keeper>>, body: Bytes) -> Answ
     })
 }
 
+/// Refuses commands that the state would refuse, before the first of them takes effect.
+fn rehearse(rights: &Rights, commands: &[TrustCommand]) -> Result<(), Refusal> {
+    let mut copy = rights.clone();
+    for command in commands {
+        copy.apply(Index(0), &command.encode(clock::now_s())).map_err(Refusal::refused)?;
+    }
+    Ok(())
+}
+
 /// The host of an address, in the one spelling by which hosts are compared.
-fn canonical_host(address: &str) -> String {
+#[must_use]
+pub fn canonical_host(address: &str) -> String {
     let host = address::host(address).trim_end_matches('.').to_lowercase();
     host.parse::<std::net::IpAddr>().map_or(host, |ip| ip.to_string())
 }

@@ -21,6 +21,7 @@
 mod access;
 mod accounts;
 mod app_login;
+pub mod callback;
 pub mod clock;
 mod console;
 pub mod folder;
@@ -37,5 +38,6 @@ mod settings;
 pub mod wire;
 
 pub use access::describe;
+pub use joining::canonical_host;
 pub use published::Published;
 pub use service::DECLARATION;

@@ -54,15 +54,24 @@ pub struct Introduction {
     pub authorities: Vec<String>,
     pub members: Vec<String>,
     pub services: Vec<String>,
+    /// The addresses that the answering member publishes. Only for a known token; 0.1.5 sends none.
+    #[serde(default)]
+    pub node: Option<Member>,
+    /// The addresses of that member's services, as for `node`.
+    #[serde(default)]
+    pub service_ports: Vec<String>,
 }
 
 /// The request of `/auth/join`.
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 pub struct Join {
     pub secret: String,
     pub key: String,
     /// A machine's `host:port`.
     pub address: Option<String>,
+    /// The ports of that host at which the machine answers the [call](crate::callback) of the member.
+    #[serde(default)]
+    pub ports: Vec<u16>,
     /// The id of a member that has joined before.
     pub node: Option<u64>,
     /// The dead member that a new one is to replace.

@@ -46,7 +46,7 @@ pub struct Placement {
     pub cluster: Option<u64>,
     /// The node that runs the agent, if any.
     pub node: Option<u64>,
-    /// The host of the node that runs the agent.
+    /// The host at which the cluster reaches this machine, if that is known.
     pub host: Option<String>,
     /// The incarnation of that node's directory.
     pub incarnation: Option<u64>,

@@ -171,6 +171,9 @@ pub(crate) enum Command {
         /// With --for: further accounts that tasks may name
         #[arg(long, value_name = "USER,...", value_delimiter = ',', requires = "for_user")]
         users: Vec<String>,
+        /// The host that `synod join` has proved. It counts unless tasks.toml has a hostname
+        #[arg(long, hide = true, conflicts_with = "for_user")]
+        advertise: Option<String>,
         #[command(flatten)]
         access: synod_cli::access::AccessArgs,
     },

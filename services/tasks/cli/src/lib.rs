@@ -122,13 +122,14 @@ async fn dispatch(
         Command::Agent { dir, for_user: Some(default), users, .. } => {
             run_unit(&dir, Accounts { default, others: users }, log_format).await
         }
-        Command::Agent { dir, access, .. } => {
+        Command::Agent { dir, advertise, access, .. } => {
             let access = access.install()?;
             let masters = addresses()?;
             if Connector::current().tls().is_none() {
                 access.check_cluster(&masters).map_err(synod_cli::access::refused)?;
             }
-            supervise(&dir, masters, log_format).await
+            supervise(Placement { host: advertise, ..Placement::new(dir, masters) }, log_format)
+                .await
         }
         Command::AgentProcess { parent, placement } => serve(parent, &placement, log_format).await,
     }
@@ -185,11 +186,12 @@ async fn run_unit(dir: &Path, accounts: Accounts, log_format: LogFormat) -> Resu
     })
 }
 
-async fn supervise(dir: &Path, masters: Vec<String>, log_format: LogFormat) -> Result<Exit> {
+async fn supervise(placement: Placement, log_format: LogFormat) -> Result<Exit> {
     start_logging(log_format, "info")?;
     let mut stop = Stop::listen()?;
-    Config::read(dir).map_err(Failure::usage)?;
-    let supervisor = Supervisor::take(Placement::new(dir.into(), masters)).await;
+    let dir = placement.dir.clone();
+    Config::read(&dir).map_err(Failure::usage)?;
+    let supervisor = Supervisor::take(placement).await;
     let unusable = |error| {
         Failure::new(Exit::Data, format!("{}: {error}; nothing was changed", dir.display()))
     };

@@ -3,6 +3,7 @@
 //! `tests/disaster/three-machines` does the same in containers, with systemd and real clients.
 
 mod accounts;
+mod addresses;
 mod apps;
 mod clocks;
 mod members;

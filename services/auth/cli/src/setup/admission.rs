@@ -2,24 +2,33 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use serde_json::json;
 use synod_auth_server::wire::{Hello, Introduction, Join, Welcome, token_id};
 use synod_cli::exit::{Exit, Failure, Result};
+use synod_cli::note;
+use synod_cluster::config::Member;
 use synod_rights::NODE;
 use synod_tls::{Connector, Tls, issuing};
+use tokio::time::timeout;
 
 use super::failed;
 use crate::nodes::Nodes;
-use crate::token::Token;
+use crate::token::{Kind, Token};
 
 /// Covers an election, and the start of a cluster whose `synod init` still runs.
 const TIMEOUT: Duration = Duration::from_secs(20);
+/// Time for a connection to one of a member's ports.
+const PORT_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// A cluster that has proved to be the one of a token.
 pub(super) struct Verified {
     /// Identifies the cluster across rotations and recoveries.
     pub(super) lineage: u64,
     pub(super) services: Vec<String>,
+    /// The member that has answered. `None` if it runs 0.1.5, which proves no address.
+    node: Option<Member>,
+    service_ports: Vec<String>,
     addresses: Vec<String>,
     connector: Connector,
     secret: String,
@@ -53,7 +62,7 @@ impl Verified {
 
         let at = addresses.join(", ");
         let foreign = || rejected(format!("the token is for another cluster than the one at {at}"));
-        let Introduction { lineage, authorities, members, services } =
+        let Introduction { lineage, authorities, members, services, node, service_ports } =
             serde_json::from_str(&text).map_err(|_| foreign())?;
         let pinned = authorities.iter().find(|authority| Token::pin_of(authority) == token.pin);
         let pinned = pinned.ok_or_else(foreign)?;
@@ -75,22 +84,62 @@ impl Verified {
         Ok(Ok(Self {
             lineage,
             services,
+            node,
+            service_ports,
             addresses: addresses.into(),
             connector: Connector::new(tls),
             secret,
         }))
     }
 
-    /// Has the cluster record a key. The other arguments are those of a machine's [`Join`].
-    pub(super) async fn admit(
-        self,
-        key: String,
-        address: Option<String>,
-        node: Option<u64>,
-        replaces: Option<u64>,
-    ) -> Result<Welcome> {
-        let join = json!(Join { secret: self.secret, key, address, node, replaces }).to_string();
+    /// Checks that a machine of this kind reaches the addresses that the member publishes. The typed
+    /// one may be another, and nobody has proved those of `synod init` before.
+    pub(super) async fn check_published(&self, kind: Kind) -> Result<()> {
+        let Some(node) = &self.node else {
+            note!("The cluster runs 0.1.5, so it cannot check that it reaches this machine.");
+            return Ok(());
+        };
+
+        // The handshake shows that the port leads to a member, with a certificate for that host.
+        let peer = (kind == Kind::Member).then_some(&node.peer);
+        let needed = [&node.client].into_iter().chain(&node.http).chain(peer);
+        if let Some(failure) = unreached(&self.connector, needed).await.first() {
+            return Err(rejected(format!(
+                "this machine cannot reach an address that node {0} publishes, {failure}; open that \
+                 port in the firewall, or forward it behind NAT; if the address is wrong, stop node \
+                 {0}, and give it another with `synod join --address`",
+                node.id
+            )));
+        }
+
+        // A firewall may keep the ports of services for the clients.
+        if kind == Kind::Member {
+            for failure in unreached(&Connector::default(), self.service_ports.iter()).await {
+                note!("This machine cannot reach a service of node {} at {failure}.", node.id);
+            }
+        }
+        Ok(())
+    }
+
+    /// Has the cluster record a key. The request gets the token's secret here.
+    pub(super) async fn admit(self, join: Join) -> Result<Welcome> {
+        let join = json!(Join { secret: self.secret, ..join }).to_string();
         let nodes = Nodes::new(self.addresses, TIMEOUT, false);
         self.connector.scope(nodes.ask("join", &join)).await
     }
+}
+
+/// The addresses to which no connection can be made, each as `ADDRESS: REASON`.
+async fn unreached<'a>(
+    connector: &Connector,
+    addresses: impl Iterator<Item = &'a String>,
+) -> Vec<String> {
+    let attempts = addresses.map(async |address| {
+        match timeout(PORT_TIMEOUT, connector.connect(address)).await {
+            Ok(Ok(_)) => None,
+            Ok(Err(error)) => Some(format!("{address}: {error}")),
+            Err(_) => Some(format!("{address}: timed out")),
+        }
+    });
+    join_all(attempts).await.into_iter().flatten().collect()
 }

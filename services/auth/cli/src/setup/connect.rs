@@ -8,7 +8,7 @@ use clap::Args;
 use futures_util::future::select_ok;
 use serde_json::json;
 use synod_auth_server::folder::{CA, Folder};
-use synod_auth_server::wire::{Directory, token_id};
+use synod_auth_server::wire::{Directory, Join, token_id};
 use synod_cli::exit::{Exit, Result};
 use synod_cli::output::print_json;
 use synod_cli::{block_on, hosting, outln};
@@ -139,7 +139,8 @@ async fn enrol(home: &Home, members: &[String], token: &Token) -> Result<()> {
     let id = token_id(&token.digest());
     let [cert, key] = ["pem", "key"].map(|ending| format!("{id}.{ending}"));
     let public_key = home.folder.key_in(&key).map_err(failed)?.public();
-    let welcome = cluster.admit(public_key, None, None, None).await.inspect_err(|failure| {
+    let join = Join { key: public_key, ..Join::default() };
+    let welcome = cluster.admit(join).await.inspect_err(|failure| {
         if failure.exit == Exit::NotDone && !home.folder.0.join(&cert).exists() {
             fs::remove_file(home.folder.0.join(&key)).ok();
         }

@@ -3,16 +3,17 @@
 use std::path::Path;
 
 use synod_auth_server::folder::Folder;
-use synod_auth_server::wire::Welcome;
+use synod_auth_server::wire::{Join, Welcome};
 use synod_cli::exit::Result;
 use synod_cli::note;
-use synod_cluster::config::Node;
+use synod_cluster::config::{Member, Node};
 use synod_rights::trust::Holder;
 
 use super::admission::{Verified, rejected};
 use super::home::{Home, REPLACES_FILE};
 use super::init::{new_table, node_of, set_names};
 use super::join::JoinArgs;
+use super::proof::Proof;
 use super::{address, failed, refused, task_settings};
 use crate::token::Token;
 
@@ -25,32 +26,38 @@ pub(super) async fn enrol(
     token: &Token,
     earlier: Option<Node>,
 ) -> Result<Node> {
-    let client_address = match &earlier {
-        Some(node) => node.me().client.clone(),
+    let moved = match &earlier {
+        Some(node) => address::moved(&args.machine, node)?,
+        None => None,
+    };
+    let me = match moved.as_ref().or(earlier.as_ref()) {
+        Some(node) => node.me().clone(),
         None => choose_address(args, home, members)?,
     };
 
     let Some(cluster) = verify(home, members, token).await? else {
+        if moved.is_some() {
+            return Err(address::needs_token());
+        }
         // The token has ended, but the machine has a key. If it had no node at the start of this
         // command, another command has written one since.
         return earlier.ok_or_else(|| failed("another command is setting up this machine"));
     };
 
     // The services, and so the ports, are known only now. A node that could not listen must fail
-    // before the cluster records it. The ids in this draft do not affect the ports.
-    if earlier.is_none() {
-        let table = new_table(1, cluster.services.clone())?;
-        let draft = node_of(table, home, 1, &[address::member(1, &client_address)?])?;
-        address::check_ports(&draft)?;
-    }
+    // before the cluster records it.
+    let proof = match (&earlier, &moved) {
+        (None, _) => Proof::of_node(&draft(args, home, &me, &cluster, members)?).await?,
+        (Some(_), Some(moved)) => Proof::of_node(moved).await?,
+        (Some(_), None) => Proof::none(&me.client),
+    };
 
     // The key is on disk before the cluster sees it. The cluster gives a known key its earlier id, so
     // a repetition after an interruption admits no second node.
     let _lock = home.create()?;
-    let key = home.folder.make_key().map_err(failed)?.public();
-    let earlier_id = earlier.as_ref().map(|node| node.id);
-    let welcome =
-        cluster.admit(key, Some(client_address.clone()), earlier_id, args.replace).await?;
+    let node = earlier.as_ref().map(|node| node.id);
+    let join = Join { node, replaces: args.replace, ..Join::default() };
+    let welcome = admit_machine(home, cluster, proof, join).await?;
     store(home, &welcome)?;
     if let Some(old) = args.replace {
         home.write(REPLACES_FILE, &old.to_string())?;
@@ -59,26 +66,62 @@ pub(super) async fn enrol(
         let dir = earlier.as_ref().map_or(&home.data, |node| &node.dir);
         task_settings::inherit(dir, &welcome.task_settings, task_settings::OF_MEMBERS)?;
     }
-    if let Some(node) = earlier {
-        return Ok(node);
-    }
 
     // The node's file comes last: a run without a token takes it as proof that the rest exists.
-    let node = new_node(home, welcome, &client_address, args.replace)?;
+    let node = match (earlier, moved) {
+        (Some(node), None) => return Ok(node),
+        (_, Some(moved)) => moved,
+        (None, None) => Node {
+            listen: address::listen_section(&me, args.machine.listen),
+            ..new_node(home, welcome, &me.client, args.replace)?
+        },
+    };
     home.write_node(&node)?;
     Ok(node)
 }
 
-/// The client address of a new machine. Checks that its folders and the node's own ports are free.
-fn choose_address(args: &JoinArgs, home: &Home, members: &[String]) -> Result<String> {
+/// Has the cluster record the machine's key, and answers its call meanwhile.
+pub(super) async fn admit_machine(
+    home: &Home,
+    cluster: Verified,
+    proof: Proof,
+    join: Join,
+) -> Result<Welcome> {
+    let key = home.folder.make_key().map_err(failed)?;
+    let address = Some(proof.address.clone());
+    let join = Join { key: key.public(), address, ports: proof.ports(), ..join };
+    proof.during(&key, cluster.admit(join)).await?
+}
+
+/// A node that listens as the new one will. Its ids do not affect that.
+fn draft(
+    args: &JoinArgs,
+    home: &Home,
+    me: &Member,
+    cluster: &Verified,
+    members: &[String],
+) -> Result<Node> {
+    let mut node =
+        node_of(new_table(1, cluster.services.clone())?, home, me.id, std::slice::from_ref(me))?;
+    node.listen = address::listen_section(me, args.machine.listen);
+
+    // A node whose name means loopback also listens at the address from which it reaches the others.
+    for (id, address) in (me.id + 1..).zip(members) {
+        node.nodes.push(Member { id, client: address.clone(), peer: address.clone(), http: None });
+    }
+    Ok(node)
+}
+
+/// The addresses of a new machine. Checks that its folders and the node's own ports are free.
+fn choose_address(args: &JoinArgs, home: &Home, members: &[String]) -> Result<Member> {
     home.check_unused()?;
     let host = match &args.machine.address {
         Some(typed) => typed.clone(),
         None => address::towards(members)?,
     };
-    let me = address::member(0, &address::with_port(&host)?)?;
-    address::check_free([&me.client, &me.peer].into_iter().chain(&me.http))?;
-    Ok(me.client)
+    let me = address::member(1, &address::with_port(&host)?)?;
+    address::check_free(&me, args.machine.listen)?;
+    Ok(me)
 }
 
 /// Verifies the cluster, and refuses one that is not the cluster of the machine's keys. Returns `None`
@@ -107,6 +150,7 @@ pub(super) async fn verify(
             "this machine belongs to another cluster; stop it, and move {dir} and its data away"
         )));
     }
+    cluster.check_published(token.kind).await?;
     Ok(Some(cluster))
 }
 

@@ -1,6 +1,7 @@
 //! The folder of a machine's configuration, and that of its data.
 
 use std::fs::{self, DirBuilder, File};
+use std::net::IpAddr;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
@@ -24,6 +25,8 @@ const NODE_FILE: &str = "node.toml";
 pub(super) const WORKER_FILE: &str = "worker.toml";
 /// The id of the member that an unfinished `join --replace` was to replace.
 pub(super) const REPLACES_FILE: &str = "replaces";
+/// The id of the member that the last `join --replace` has replaced.
+pub(super) const REPLACED_FILE: &str = "replaced";
 /// The data directory in the shipped unit.
 const SYSTEM_DATA: &str = "/var/lib/synod";
 
@@ -34,6 +37,9 @@ pub(super) struct MachineArgs {
     /// this one [default: found by itself, with port 7101]
     #[arg(long, value_name = "HOST[:PORT]")]
     pub(super) address: Option<String>,
+    /// The local address to listen at, if it is not that of --address, as behind NAT. 0.0.0.0 means all
+    #[arg(long, value_name = "IP")]
+    pub(super) listen: Option<IpAddr>,
     /// The data directory [default: /var/lib/synod for root, otherwise ~/.local/share/synod]
     #[arg(long)]
     pub(super) dir: Option<PathBuf>,
@@ -229,8 +235,6 @@ pub(super) fn check_same<T: PartialEq>(
 impl MachineArgs {
     pub(super) fn check_same(&self, home: &Home, node: &Node) -> Result<()> {
         let file = home.node_file();
-        let address = self.address.as_deref().map(super::address::with_port).transpose()?;
-        check_same("--address", address.as_ref(), &node.me().client, &file)?;
         check_same("--dir", self.dir.as_ref().map(|_| &home.data), &node.dir, &file)
     }
 }

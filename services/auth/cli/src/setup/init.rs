@@ -21,6 +21,7 @@ use toml::{Table, Value};
 
 use super::home::{Home, MachineArgs, check_data, check_same};
 use super::launch::{POLL, Process, Way, own_command};
+use super::proof::Proof;
 use super::runners::Runners;
 use super::{address, failed, refused, task_settings};
 use crate::access::{TOKEN_LIFETIME, invite};
@@ -87,6 +88,11 @@ impl InitArgs {
 
     fn check_same(&self, home: &Home, node: &Node) -> Result<()> {
         self.machine.check_same(home, node)?;
+        if address::moved(&self.machine, node)?.is_some() {
+            return Err(refused(
+                "this machine has another address; `synod join --address` changes it",
+            ));
+        }
         let file = home.node_file();
         let services = self.services.as_ref().map(|_| self.services());
         check_same(
@@ -125,7 +131,7 @@ pub(crate) async fn run(args: InitArgs) -> Result<Exit> {
     let way = Way::of(&args.machine, &home)?;
     let node = match home.node()? {
         Some(node) => args.check_same(&home, &node).map(|()| node)?,
-        None => set_up(&args, &home)?,
+        None => set_up(&args, &home).await?,
     };
     finish_restore(&node.dir)
         .map_err(|error| failed(format!("{}: {error}", node.dir.display())))?;
@@ -191,7 +197,7 @@ async fn wait_for_founding(home: &Home, node: &Node) -> Result<()> {
     }
 }
 
-fn set_up(args: &InitArgs, home: &Home) -> Result<Node> {
+async fn set_up(args: &InitArgs, home: &Home) -> Result<Node> {
     let lifetime = args.lifetime.unwrap_or(LIFETIME);
     if !(MIN_LIFETIME..=MAX_LIFETIME).contains(&lifetime) {
         return Err(refused("--lifetime must be from 20 seconds to 10 years"));
@@ -212,15 +218,19 @@ fn set_up(args: &InitArgs, home: &Home) -> Result<Node> {
     }
     let typed = args.machine.address.clone().map_or_else(address::only, Ok)?;
     let me = address::member(1, &address::with_port(&typed)?)?;
-    address::check_free([&me.client, &me.peer].into_iter().chain(&me.http))?;
+    address::check_not_loopback(&me.client, args.machine.listen)?;
+    address::check_free(&me, args.machine.listen)?;
 
     let mut table = match &args.restore {
         Some(backup) => unpack(backup, args, &home.data)?,
         None => new_table(random::u64(), args.services())?,
     };
     set_names(&mut table, &args.names);
-    let node = node_of(table, home, 1, std::slice::from_ref(&me))?;
-    address::check_ports(&node)?;
+    let mut node = node_of(table, home, 1, std::slice::from_ref(&me))?;
+    node.listen = address::listen_section(&me, args.machine.listen);
+
+    // No other machine can call yet. The first `join` proves the address from outside.
+    Proof::of_node(&node).await?;
 
     let _lock = home.create()?;
     if let Some(node) = home.node()? {

@@ -9,8 +9,9 @@
 //!  new         1. check_earlier_run
 //!   │          2. enrol ── hello ──────▶ proves that it knows
 //!   │                                    the token
-//!   │                   ── join ───────▶ records the key in the
-//!   ▼                                    roster, as pending
+//!   │                   ── join ───────▶ calls the address back,
+//!   │                                    and records the key in
+//!   ▼                                    the roster, as pending
 //!  admitted    3. start the node
 //!   ▼          4. wait_for_start
 //!  running     5. add_node ────────────▶ the log's leader adds
@@ -56,17 +57,18 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cluster::config::Node;
 
 use super::enrol::enrol;
-use super::home::{Home, MachineArgs, REPLACES_FILE, check_data};
+use super::home::{Home, MachineArgs, REPLACED_FILE, REPLACES_FILE, check_data};
 use super::init::member_process;
 use super::launch::{Way, own_command};
 use super::membership::{become_member, is_member_in_roster};
-use super::{failed, refused, worker};
+use super::proof::Proof;
+use super::{address, failed, refused, worker};
 use crate::token::{Kind, Token, TokenArgs};
 
 /// The arguments of `synod join`.
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Without a member and a token, the command starts a machine that has joined before."
+    after_help = "Without a member and a token, the command starts a machine that has joined before. To change its address, stop it, and give a token and the new --address."
 )]
 pub(crate) struct JoinArgs {
     #[command(flatten)]
@@ -134,7 +136,7 @@ async fn join_as_member(
     }
 
     // 1. An interrupted replacement goes on, or the newcomer would stay a learner beside the dead member.
-    args.replace = args.replace.or_else(|| unfinished_replacement(home));
+    args.replace = args.replace.or_else(|| node_in(home, REPLACES_FILE));
     let earlier = home.node()?;
     if let Some(node) = &earlier {
         check_earlier_run(&args, home, node)?;
@@ -143,9 +145,7 @@ async fn join_as_member(
     // 2. Only a machine that was admitted before can do without a token.
     let node = match &ticket {
         Some((members, token)) => enrol(&args, home, members, token, earlier).await?,
-        None => earlier.ok_or_else(|| {
-            refused("give a member's address and a token; `synod access invite` prints both")
-        })?,
+        None => without_token(&args, home, earlier).await?,
     };
     if ticket.is_some() && way == Way::Foreground {
         return Err(continue_without_token(&args, home));
@@ -163,9 +163,32 @@ async fn join_as_member(
     started.accompany(steps, has_joined).await
 }
 
-/// The member that an interrupted `join --replace` was to replace.
-fn unfinished_replacement(home: &Home) -> Option<u64> {
-    fs::read_to_string(home.dir.join(REPLACES_FILE)).ok()?.parse().ok()
+/// The node of a machine that has joined before.
+async fn without_token(args: &JoinArgs, home: &Home, earlier: Option<Node>) -> Result<Node> {
+    let node = earlier.ok_or_else(|| {
+        refused("give a member's address and a token; `synod access invite` prints both")
+    })?;
+    let Some(moved) = address::moved(&args.machine, &node)? else { return Ok(node) };
+
+    // Nobody could call the only member back. As after `init`, the next `join` proves its address.
+    if listed_members(home) != [node.id] {
+        return Err(address::needs_token());
+    }
+    address::check_not_loopback(&moved.me().client, args.machine.listen)?;
+    Proof::of_node(&moved).await?;
+    home.write_node(&moved)?;
+    Ok(moved)
+}
+
+/// The members, as this machine has last seen them.
+fn listed_members(home: &Home) -> Vec<u64> {
+    let listed = home.folder.cluster().map(|cluster| cluster.nodes).unwrap_or_default();
+    listed.iter().map(|member| member.id).collect()
+}
+
+/// The id in one of the files that record a replacement.
+fn node_in(home: &Home, file: &str) -> Option<u64> {
+    fs::read_to_string(home.dir.join(file)).ok()?.parse().ok()
 }
 
 /// Checks that the command fits the node that an earlier run has set up.
@@ -177,6 +200,14 @@ fn check_earlier_run(args: &JoinArgs, home: &Home, node: &Node) -> Result<()> {
     let replaces_itself = args.replace == Some(node.id);
     if is_member_in_roster(home, node) && !replaces_itself {
         check_data(node)?;
+    }
+
+    // The later steps take a missing member for one that an earlier run has removed.
+    if let Some(old) = args.replace.filter(|_| !replaces_itself) {
+        let recorded = [REPLACES_FILE, REPLACED_FILE].map(|file| node_in(home, file));
+        if !recorded.contains(&Some(old)) && !listed_members(home).contains(&old) {
+            return Err(refused(format!("node {old} is no member")));
+        }
     }
     Ok(())
 }

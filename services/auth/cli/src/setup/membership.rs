@@ -10,12 +10,12 @@ use synod_cli::outln;
 use synod_cli::output::{counted, print_json};
 use synod_client::{Joining, Operator, Options, Visibility};
 use synod_cluster::config::Node;
-use synod_consensus::{Change, MemberRole};
+use synod_consensus::{Change, Contact, MemberRole, Membership};
 use synod_engine::NodeId;
 use synod_rights::trust::Holder;
 use tokio::time::{Instant, sleep};
 
-use super::home::{Home, REPLACES_FILE};
+use super::home::{Home, REPLACED_FILE, REPLACES_FILE};
 use super::init::START_TIMEOUT;
 use super::join::JoinArgs;
 use super::launch::POLL;
@@ -41,8 +41,8 @@ pub(super) async fn become_member(args: &JoinArgs, home: &Home, node: &Node) -> 
     home.log_in()?;
     let newcomer = Newcomer::new(args, home, node);
 
-    newcomer.wait_for_start().await?;
-    newcomer.add_node().await?;
+    let contact = newcomer.wait_for_start().await?;
+    newcomer.add_node(contact).await?;
     let voters = newcomer.wait_for_vote().await?;
     newcomer.wait_for_roster().await;
     newcomer.end_replacement().await;
@@ -77,26 +77,29 @@ impl<'a> Newcomer<'a> {
     }
 
     /// Step 4: waits until the node answers, because adding it needs the incarnation that it reports.
-    async fn wait_for_start(&self) -> Result<()> {
+    async fn wait_for_start(&self) -> Result<Contact> {
         let deadline = Instant::now() + START_TIMEOUT;
         let options = Options { timeout_ms: 1_000, ..self.options.clone() };
-        while let Err(error) = synod_client::status_of(self.address(), &options).await {
+        loop {
+            let error = match synod_client::status_of(self.address(), &options).await {
+                Ok(report) => return Ok(report.contact),
+                Err(error) => error,
+            };
             if Instant::now() > deadline {
                 return Err(Failure::new(Exit::NotDone, format!("it does not answer: {error}")));
             }
             sleep(POLL).await;
         }
-        Ok(())
     }
 
     /// Step 5: puts the node into the list of members, as a learner or in the place of a dead member.
-    async fn add_node(&self) -> Result<()> {
+    async fn add_node(&self, contact: Contact) -> Result<()> {
         let nodes = self.operator().led().await?;
 
         // The member to replace is gone already if an interrupted run has removed it.
         let Some(old) = self.args.replace.and_then(|old| nodes.members.member(NodeId(old))) else {
             if nodes.members.contains(self.node.id()) {
-                return Ok(());
+                return self.record_address(&nodes.members, contact).await;
             }
             // A removed node's key lasts some seconds longer than its membership. The node must not
             // use that time to add itself again.
@@ -122,6 +125,22 @@ impl<'a> Newcomer<'a> {
         }
         self.operator().change(vec![Change::Remove(old.node)]).await?;
         self.add_learner().await
+    }
+
+    /// Records the addresses of a member that has moved, for clients and for nodes that start later.
+    async fn record_address(&self, members: &Membership, contact: Contact) -> Result<()> {
+        let node = self.node.id();
+        let is_outdated = match members.member(node).and_then(|member| member.contact.as_ref()) {
+            Some(old) => {
+                old.serves_clients() && old.incarnation == contact.incarnation && *old != contact
+            }
+            // The list has no address of a founder. The others take it from their files, which may be old.
+            None => members.iter().count() > 1 && !contact.incarnation.is_newcomer(),
+        };
+        if is_outdated {
+            self.operator().change(vec![Change::Add { node, contact }]).await?;
+        }
+        Ok(())
     }
 
     /// A learner counts in no majority, so a newcomer that fails cannot stop the cluster.
@@ -174,7 +193,7 @@ impl<'a> Newcomer<'a> {
         }
     }
 
-    /// Step 8: revokes the key of the replaced member, and removes the record of the replacement.
+    /// Step 8: revokes the key of the replaced member, and records the end of the replacement.
     async fn end_replacement(&self) {
         if let Some(old) = self.args.replace
             && old != self.node.id
@@ -182,6 +201,9 @@ impl<'a> Newcomer<'a> {
             // A failure does no harm, because the leader's loop ends that key some seconds later.
             let members = Nodes::new(vec![self.address().into()], START_TIMEOUT, false);
             members.access::<Vec<String>>(&Access::Revoke(format!("node-{old}"))).await.ok();
+
+            // Without this file, a repetition of the command is refused, which changes nothing.
+            self.home.write(REPLACED_FILE, &old.to_string()).ok();
         }
         // Only a replacement has written the file.
         fs::remove_file(self.home.dir.join(REPLACES_FILE)).ok();

@@ -4,26 +4,31 @@
 //! keeps the files of its TLS up to date, and dies with it.
 
 use std::fs::{self, File};
+use std::net::IpAddr;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use synod_auth_server::canonical_host;
 use synod_auth_server::folder::Folder;
-use synod_auth_server::wire::Directory;
+use synod_auth_server::wire::{Directory, Join};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::print_json;
 use synod_cli::{note, outln};
 use synod_net::http::{Client, Request, Timeouts};
+use synod_rights::trust::{Holder, Roster};
 use synod_tls::address::host;
 use synod_tls::{Connector, Files, Tls};
 use tokio::time::{Instant, sleep};
 
-use super::enrol::{store, verify};
+use super::admission::{Verified, rejected};
+use super::enrol::{admit_machine, store, verify};
 use super::home::{Home, WORKER_FILE, check_same};
 use super::join::JoinArgs;
 use super::launch::{POLL, Process, Way, is_locked, own_command};
+use super::proof::Proof;
 use super::runners::Runners;
 use super::{address, failed, refused, task_settings};
 use crate::nodes::Nodes;
@@ -35,15 +40,19 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Time that a new worker has to register.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const LOCK_FILE: &str = "worker.lock";
+/// The first and the last port of tasks, unless an agent's `tasks.toml` has others.
+const TASK_PORTS: (u16, u16) = (31_000, 32_000);
 
 /// The contents of `worker.toml`.
-#[derive(Serialize, Deserialize)]
+#[derive(PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Worker {
     /// The directory of an agent, and of the log.
     dir: PathBuf,
     /// The address of a storage node's first disk. For an agent, only the host counts.
     address: String,
+    /// The local address of a storage node, if it differs.
+    listen: Option<IpAddr>,
     /// The disks of a storage node.
     disks: Vec<PathBuf>,
     /// Further arguments of `synod fs serve` or `synod tasks agent`.
@@ -51,11 +60,33 @@ struct Worker {
     flags: Vec<String>,
 }
 
+/// The settings in an agent's `tasks.toml` that decide where others reach it.
+#[derive(Default, Deserialize)]
+struct AgentSettings {
+    hostname: Option<String>,
+    ports: Option<(u16, u16)>,
+    confirm_port: Option<u16>,
+}
+
+impl AgentSettings {
+    /// The defaults if the file is invalid, which the agent reports at its start.
+    fn read(dir: &Path) -> Self {
+        let read = || {
+            let mut file: toml::Table =
+                fs::read_to_string(dir.join("tasks.toml")).ok()?.parse().ok()?;
+            file.remove("agent")?.try_into().ok()
+        };
+        read().unwrap_or_default()
+    }
+}
+
 impl Worker {
     fn read(home: &Home) -> Result<Self> {
         let path = home.dir.join(WORKER_FILE);
         let text = synod_cli::input::read_text(&path)?;
-        toml::from_str(&text).map_err(|error| refused(format!("{}: {error}", path.display())))
+        let worker: Self = toml::from_str(&text)
+            .map_err(|error| refused(format!("{}: {error}", path.display())))?;
+        Ok(Self { address: with_port(&worker.address)?, ..worker })
     }
 
     fn kind(&self) -> Kind {
@@ -66,26 +97,70 @@ impl Worker {
         let text = |path: &Path| path.display().to_string();
         let mut arguments = match self.kind() {
             Kind::Storage => {
-                ["fs", "serve", "--listen", &self.address, "--advertise", host(&self.address)]
-                    .map(str::to_owned)
-                    .to_vec()
+                let local = address::listening_at(&self.address, self.listen);
+                vec!["fs".into(), "serve".into(), "--listen".into(), local]
             }
             _ => vec!["tasks".into(), "agent".into(), "--dir".into(), text(&self.dir)],
         };
+        arguments.extend(["--advertise".into(), host(&self.address).into()]);
         arguments.extend(self.disks.iter().flat_map(|disk| ["--disk".into(), text(disk)]));
         arguments.extend(["--cluster".into(), text(&home.cluster_file())]);
         arguments.extend(self.flags.iter().cloned());
         arguments
     }
 
-    /// Has the agent give this host to the users of its tasks, unless it has settings of its own.
-    fn name_agent(&self) -> std::io::Result<()> {
-        let file = self.dir.join("tasks.toml");
-        if file.exists() {
+    /// Opens the ports that others must reach.
+    async fn proof(&self) -> Result<Proof> {
+        if self.kind() == Kind::Storage {
+            address::check_not_loopback(&self.address, self.listen)?;
+            return Proof::of_disks(&self.address, self.listen, self.disks.len()).await;
+        }
+
+        // The agent would publish that name, whatever address was proved.
+        let settings = AgentSettings::read(&self.dir);
+        if let Some(name) = settings.hostname
+            && host(&with_port(&name)?) != host(&self.address)
+        {
+            let file = self.dir.join("tasks.toml");
+            return Err(refused(format!(
+                "{} has the hostname {name}; delete that line, or give the name in --address",
+                file.display()
+            )));
+        }
+
+        // The agent itself takes the highest port of its tasks.
+        let (first, last) = settings.ports.unwrap_or(TASK_PORTS);
+        let ports = settings.confirm_port.into_iter().chain((first..=last).rev());
+        Proof::of_agent(&self.address, ports).await
+    }
+
+    /// Whether the roster has another host for a storage node. Its certificate would not fit.
+    fn has_moved_in(&self, roster: &Roster, home: &Home) -> Result<bool> {
+        let holder = roster.holders.get(&home.folder.public_key().map_err(failed)?);
+        let Some(Holder::Worker { host, .. }) = holder else { return Ok(false) };
+        Ok(self.kind() == Kind::Storage && *host != canonical_host(&self.address))
+    }
+
+    /// Has the cluster prove the worker's address and record its key, and then writes its file.
+    async fn enrol(&self, home: &Home, cluster: Verified, is_running: bool) -> Result<()> {
+        let proof = if is_running { Proof::none(&self.address) } else { self.proof().await? };
+        let _lock = home.create()?;
+        let welcome = admit_machine(home, cluster, proof, Join::default()).await?;
+        if let Some(roster) = &welcome.directory.roster
+            && self.has_moved_in(roster, home)?
+        {
+            return Err(rejected("a member of 0.1.5 cannot change this address; upgrade it first"));
+        }
+        store(home, &welcome)?;
+        if self.kind() == Kind::Agent && !home.is_worker() {
+            task_settings::inherit(&self.dir, &welcome.task_settings, task_settings::OF_AGENTS)?;
+        }
+
+        // A file that stays the same keeps its comments.
+        if home.is_worker() && Self::read(home)? == *self {
             return Ok(());
         }
-        fs::create_dir_all(&self.dir)?;
-        fs::write(file, format!("[agent]\nhostname = {}\n", toml::Value::from(host(&self.address))))
+        home.write(WORKER_FILE, &toml::to_string(self).map_err(failed)?)
     }
 
     /// Whether the cluster has accepted the running worker.
@@ -108,29 +183,24 @@ pub(super) async fn join(
     ticket: Option<(Vec<String>, Token)>,
 ) -> Result<Exit> {
     let worker = describe(args, home, ticket.as_ref())?;
-    if let Some((members, token)) = &ticket
-        && let Some(cluster) = verify(home, members, token).await?
-    {
-        let _lock = home.create()?;
-        let key = home.folder.make_key().map_err(failed)?.public();
-        let welcome = cluster.admit(key, Some(worker.address.clone()), None, None).await?;
-        store(home, &welcome)?;
-        if !home.is_worker() {
-            if worker.kind() == Kind::Agent && args.machine.address.is_some() {
-                worker.name_agent().map_err(failed)?;
-            }
-            if worker.kind() == Kind::Agent {
-                task_settings::inherit(
-                    &worker.dir,
-                    &welcome.task_settings,
-                    task_settings::OF_AGENTS,
-                )?;
-            }
-            home.write(WORKER_FILE, &toml::to_string(&worker).map_err(failed)?)?;
-        }
+    if worker.listen.is_some() && worker.kind() == Kind::Agent {
+        return Err(refused("an agent listens at all addresses, so it takes no --listen"));
+    }
+    let lock = home.folder.0.join(LOCK_FILE);
+    let has_moved = has_moved(&worker, home)?;
+    if has_moved && is_locked(&lock) {
+        return Err(address::still_running());
+    }
+    let cluster = match &ticket {
+        Some((members, token)) => verify(home, members, token).await?,
+        None => None,
+    };
+    match cluster {
+        Some(cluster) => worker.enrol(home, cluster, is_locked(&lock)).await?,
+        None if has_moved => return Err(address::needs_token()),
+        None => {}
     }
 
-    let lock = home.folder.0.join(LOCK_FILE);
     let arguments = ["join", "--foreground", "--config-dir", &home.dir.display().to_string()]
         .map(str::to_owned);
     if way == Way::Foreground && !is_locked(&lock) {
@@ -168,6 +238,19 @@ pub(super) async fn join(
     process.start(way, home)?.accompany(work, false).await
 }
 
+/// Whether the flags, or a change of its file, give another address to a worker that has joined before.
+fn has_moved(worker: &Worker, home: &Home) -> Result<bool> {
+    if !home.is_worker() {
+        return Ok(false);
+    }
+    let roster = home.folder.roster().map_err(failed)?.unwrap_or_default();
+    Ok(Worker::read(home)? != *worker || worker.has_moved_in(&roster, home)?)
+}
+
+fn with_port(typed: &str) -> Result<String> {
+    address::with_default_port(typed, address::DISK_PORT)
+}
+
 async fn wait_for_registration(worker: &Worker, home: &Home) -> Result<()> {
     let start = Instant::now();
     loop {
@@ -191,7 +274,6 @@ async fn wait_for_registration(worker: &Worker, home: &Home) -> Result<()> {
 
 /// The worker that was set up earlier, or else the one that the flags describe. Changes nothing.
 fn describe(args: &JoinArgs, home: &Home, ticket: Option<&(Vec<String>, Token)>) -> Result<Worker> {
-    let with_port = |typed: &str| address::with_default_port(typed, address::DISK_PORT);
     let typed = args.machine.address.as_deref().map(with_port).transpose()?;
     let existing = |disk: &PathBuf| match fs::read_dir(disk).and_then(|_| disk.canonicalize()) {
         Ok(disk) => Ok(disk),
@@ -209,10 +291,15 @@ fn describe(args: &JoinArgs, home: &Home, ticket: Option<&(Vec<String>, Token)>)
             &worker.kind(),
             &file,
         )?;
-        check_same("--address", typed.as_ref(), &worker.address, &file)?;
         check_same("--dir", args.machine.dir.as_ref().map(|_| &home.data), &worker.dir, &file)?;
         check_same("--disk", Some(&disks).filter(|disks| !disks.is_empty()), &worker.disks, &file)?;
-        return Ok(worker);
+
+        // The old `listen` belongs to the old address.
+        let listen = args.machine.listen;
+        return Ok(match typed.filter(|typed| *typed != worker.address) {
+            Some(address) => Worker { address, listen, ..worker },
+            None => Worker { listen: listen.or(worker.listen), ..worker },
+        });
     }
 
     let (members, token) = ticket.expect("only a token makes a new worker");
@@ -220,11 +307,17 @@ fn describe(args: &JoinArgs, home: &Home, ticket: Option<&(Vec<String>, Token)>)
         return Err(refused(format!("{} belongs to a member", home.dir.display())));
     }
     home.check_unused()?;
-    let address = typed.map_or_else(|| with_port(&address::towards(members)?), Ok)?;
-    let worker = Worker { dir: home.data.clone(), address, disks, flags: Vec::new() };
+    let hostname = AgentSettings::read(&home.data).hostname.filter(|_| token.kind == Kind::Agent);
+    let address = match (typed, hostname) {
+        (Some(typed), _) => typed,
+        (None, Some(name)) => with_port(&name)?,
+        (None, None) => with_port(&address::towards(members)?)?,
+    };
+    let listen = args.machine.listen;
+    let worker = Worker { dir: home.data.clone(), address, listen, disks, flags: Vec::new() };
     match token.kind {
         Kind::Storage if worker.disks.is_empty() => Err(refused("a storage node needs --disk")),
-        Kind::Storage => address::check_free([&worker.address]).map(|()| worker),
+        Kind::Storage => Ok(worker),
         _ if worker.disks.is_empty() => Ok(worker),
         _ => Err(refused("--disk needs the token of a storage node")),
     }
