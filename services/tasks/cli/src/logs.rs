@@ -50,10 +50,15 @@ pub(crate) async fn logs(master: &mut Master, mut args: Logs, json: bool) -> Res
         note!("`synod tasks logs {name} --failed` prints all of that; the latest output follows");
     }
 
+    // The output does not show a kill, or a program that could not be started. The reason comes
+    // last, where it is seen, unless the output may never end.
+    let mut reason = failed.filter(is_printed).map(describe_end);
+    if let Some(reason) = reason.take_if(|_| args.follow) {
+        note!("{reason}");
+    }
     let is_unread = copy(master, &args, json).await?.is_unread;
-    // The output does not show a kill, or a program that could not be started.
-    if let Some(task) = failed.filter(is_printed) {
-        note!("{}", describe_end(task));
+    if let Some(reason) = reason {
+        note!("{reason}");
     }
     match is_unread {
         true => Err(Failure::new(Exit::NotDone, format!("no log of {name} could be read"))),
