@@ -175,7 +175,7 @@ async fn a_follower_without_room_is_fit_until_it_misses_a_write() {
     let failed = tokio::time::timeout(Duration::from_secs(7), health.failed()).await;
     assert!(failed.is_err(), "its copy is current");
     write(&all[..2], "missed").await;
-    until("it is unfit", || health.verdict() == Some(synod_runtime::Unfit::OutOfRoom)).await;
+    until("it is unfit", || health.verdict() == Some(Unfit::OutOfRoom)).await;
     free.store(1 << 40, Ordering::Relaxed);
     until("it has caught up", || health.verdict().is_none()).await;
 }
