@@ -38,8 +38,9 @@ pub(crate) async fn check_removal(keeper: &Keeper, user: &str) -> Response {
     match keeper.http().security().apps_of(user).await.as_deref() {
         Some([]) => Ok(()),
         Some(apps) => Err(format!(
-            "{user} owns apps that would stop: {}. `{command} --keep-apps` makes you their owner, and \
-             --stop-apps stops them",
+            "{user} is the owner or the identity of apps that would stop: {}. `{command} --stop-apps` \
+             stops them. --keep-apps makes you their owner, but an identity must be changed in the \
+             app's file",
             apps.join(", ")
         )),
         None => Err(format!(

@@ -21,6 +21,7 @@ use crate::access::Access;
 use crate::operator_routes::posted_name;
 use crate::pump::Front;
 use crate::request::{Answer, AtMaster, json};
+use crate::secrets;
 
 /// The label of a `FrameworkInfo` with its owner.
 const LABEL: &str = "synod.owner";
@@ -43,7 +44,14 @@ fn is_active(app: &App) -> bool {
     app.instances > 0 && !app.is_over()
 }
 
-/// The active apps of an owner; `None` if this node cannot confirm that it knows all of them.
+/// The user whose login the app's tasks get.
+fn identity_of(app: &App) -> Option<String> {
+    // This runs every second for every app, and few have an identity, so most are not parsed.
+    app.spec.json.contains("\"identity\"").then(|| secrets::settings(&app.spec).identity)?
+}
+
+/// The active apps that have this owner, or its user as their identity; `None` if this node cannot
+/// confirm that it knows all of them.
 async fn apps_of(
     group: Handle<Replicated, Oneshot<Replicated>>,
     owner: String,
@@ -57,7 +65,10 @@ async fn apps_of(
     };
     let registry = group.look(Replicated::shared_registry).await?;
     let apps = registry.apps.values().filter(|app| is_active(app));
-    let owned = apps.filter(|app| app.options().owner.as_deref() == Some(owner.as_str()));
+    let owned = apps.filter(|app| {
+        app.options().owner.as_deref() == Some(owner.as_str())
+            || identity_of(app).is_some_and(|user| user == name_of(&owner))
+    });
     Some(owned.map(|app| app.spec.name.to_string()).collect())
 }
 
@@ -123,24 +134,25 @@ impl Front {
     /// Stops what removed users have left running, if this node is the master.
     pub(crate) async fn stop_removed_owners(self: &Arc<Self>) {
         let Some(users) = self.users().filter(|_| *self.leading.borrow()) else { return };
-        let orders = self.orders_for_removed_owners().await;
-        if orders.is_empty() || !users.catch_up_with_users().await {
+        if self.orders_for_removed_owners(users).await.is_empty()
+            || !users.catch_up_with_users().await
+        {
             return;
         }
 
-        for (owner, what, order) in orders.into_iter().filter(|(owner, ..)| self.is_removed(owner))
-        {
+        // A user who seemed removed may only have been newer than this node's copy of the rights.
+        for (owner, what, order) in self.orders_for_removed_owners(users).await {
             // After a failure, the next round tries again.
             if let Some(Output::Reply(Ok(()))) = self.ask(|reply| Input::Order(reply, order)).await
             {
                 let user = name_of(&owner);
-                tracing::info!(target: "audit", user, "the owner was removed: {what}");
+                tracing::info!(target: "audit", user, "the user was removed: {what}");
             }
         }
     }
 
     /// The orders for the work of owners who seem removed, each with the owner and a description.
-    async fn orders_for_removed_owners(&self) -> Vec<(Text, String, Order)> {
+    async fn orders_for_removed_owners(&self, users: &Security) -> Vec<(Text, String, Order)> {
         let Some(registry) = self.group.look(Replicated::shared_registry).await else {
             return Vec::new();
         };
@@ -167,10 +179,20 @@ impl Front {
                 )
             })
         });
-        apps.chain(frameworks)
-            .chain(versions)
-            .filter(|(owner, ..)| self.is_removed(owner))
-            .collect()
+        let owned =
+            apps.chain(frameworks).chain(versions).filter(|(owner, ..)| self.is_removed(owner));
+
+        // Without its identity, an app has lost its login, and no new task of it can start.
+        let identities = registry.apps.values().filter(|app| is_active(app)).filter_map(|app| {
+            let user = identity_of(app).filter(|user| users.is_owner_removed(user, None))?;
+            let name = &app.spec.name;
+            Some((
+                Text::from(user),
+                format!("the app {name} is stopped"),
+                Order::Scale(name.clone(), 0),
+            ))
+        });
+        owned.chain(identities).collect()
     }
 }
 

@@ -106,9 +106,10 @@ async fn an_identity_has_its_users_rights_and_outlasts_a_member() {
     machines.kill(1).await;
     machines.wait_for(2, &probe, PROBED).await;
 
-    machines.done(2, "users remove shop");
+    assert!(machines.on(2, "users remove shop").err.contains("would stop: shop."));
+    machines.done(2, "users remove shop --stop-apps");
     assert!(machines.on(2, "tasks run --wait --identity shop -- true").err.contains("is no user"));
-    machines.done(2, "tasks stop shop");
+    machines.wait_for(2, "tasks show shop", " of 0 running").await;
 }
 
 #[tokio::test]
