@@ -49,7 +49,7 @@ def debian() -> Path:
 def package() -> str:
     """The Debian package that SYNOD_DEB names, or else a new one."""
     build = ["cargo", "xtask", "deb"]
-    return os.environ.get("SYNOD_DEB") or subprocess.check_output([*build, os.path.abspath(synod())], cwd=ROOT, text=True).strip()
+    return os.environ.get("SYNOD_DEB") or subprocess.check_output([*build, os.path.abspath(synod())], cwd=ROOT, text=True).splitlines()[-1]
 
 
 def isolate() -> Path:
