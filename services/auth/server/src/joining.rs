@@ -223,16 +223,24 @@ pub(crate) async fn join(State(keeper): State<Arc<Keeper>>, body: Bytes) -> Answ
 
     let issuer = folder.issuer(&roster)?;
     let mut directory = keeper.directory(&issuer.authority.certificate);
-    directory.roster = (!matches!(role, Role::User(_))).then(|| Roster::clone(&roster));
+    if !matches!(role, Role::User(_)) {
+        complete_for_machine(&keeper, &mut directory, &roster);
+    }
     let authority_key = folder.authority_key(&issuer.authority.key)?;
-    let task_settings = Folder(keeper.node.dir.clone()).read(TASK_SETTINGS)?;
     respond(&Welcome {
-        task_settings: task_settings.filter(|_| directory.roster.is_some()).unwrap_or_default(),
         directory,
         holder: holder.clone(),
         certificate: issuer.issue(&join.key, holder)?,
         authority_key: authority_key.filter(|_| *role == Role::Member).map(|key| key.pem()),
     })
+}
+
+/// Adds to a directory what users do not get.
+fn complete_for_machine(keeper: &Keeper, directory: &mut Directory, roster: &Roster) {
+    directory.roster = Some(roster.clone());
+    // The file is optional, and a node does not start with an unreadable one.
+    let settings = std::fs::read_to_string(keeper.node.dir.join(TASK_SETTINGS));
+    directory.task_settings = settings.unwrap_or_default();
 }
 
 /// Refuses commands that the state would refuse, before the first of them takes effect.
@@ -281,7 +289,7 @@ pub(crate) async fn directory(
     let mut directory = keeper.directory(&folder.issuer(&roster)?.authority.certificate);
     let is_machine = caller.name() == Some(NODE) || caller.worker_service().is_some();
     if is_machine && known != Some((roster.cluster, roster.version)) {
-        directory.roster = Some(Roster::clone(&roster));
+        complete_for_machine(&keeper, &mut directory, &roster);
     }
     respond(&directory)
 }

@@ -85,9 +85,6 @@ pub struct Welcome {
     pub holder: Holder,
     pub certificate: String,
     pub authority_key: Option<String>,
-    /// For a machine, the member's [`TASK_SETTINGS`]. 0.1.5 sends none.
-    #[serde(default)]
-    pub task_settings: String,
 }
 
 /// The answer of `/auth/directory` to the cluster id and version of the caller's roster, if it has one.
@@ -106,6 +103,9 @@ pub struct Directory {
     pub authority: String,
     /// Only for machines, and only if it differs from theirs.
     pub roster: Option<Roster>,
+    /// Beside a roster, the node's [`TASK_SETTINGS`]. 0.1.5 sends none.
+    #[serde(default)]
+    pub task_settings: String,
 }
 
 /// The request of `/auth/access`.

@@ -64,7 +64,7 @@ pub(super) async fn enrol(
     }
     if earlier.is_none() || args.replace.is_some() {
         let dir = earlier.as_ref().map_or(&home.data, |node| &node.dir);
-        task_settings::inherit(dir, &welcome.task_settings, task_settings::OF_MEMBERS)?;
+        task_settings::inherit(dir, &welcome.directory.task_settings, task_settings::OF_MEMBERS)?;
     }
 
     // The node's file comes last: a run without a token takes it as proof that the rest exists.

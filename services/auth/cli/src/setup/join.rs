@@ -62,7 +62,7 @@ use super::init::member_process;
 use super::launch::{Way, own_command};
 use super::membership::{become_member, is_member_in_roster};
 use super::proof::Proof;
-use super::{address, failed, refused, worker};
+use super::{address, failed, refused, task_settings, worker};
 use crate::token::{Kind, Token, TokenArgs};
 
 /// The arguments of `synod join`.
@@ -168,6 +168,9 @@ async fn without_token(args: &JoinArgs, home: &Home, earlier: Option<Node>) -> R
     let node = earlier.ok_or_else(|| {
         refused("give a member's address and a token; `synod access invite` prints both")
     })?;
+    if args.replace.is_some() {
+        task_settings::recover(home, &node).await?;
+    }
     let Some(moved) = address::moved(&args.machine, &node)? else { return Ok(node) };
 
     // Nobody could call the only member back. As after `init`, the next `join` proves its address.

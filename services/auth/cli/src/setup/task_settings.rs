@@ -1,17 +1,23 @@
 //! The `tasks.toml` of a new machine. The cluster's settings pass from one machine to the next, and a
 //! machine's own settings and addresses do not.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
+use std::time::Duration;
 use std::{fs, io};
 
 use synod_auth_server::folder::Folder;
-use synod_auth_server::wire::TASK_SETTINGS;
+use synod_auth_server::wire::{Directory, TASK_SETTINGS};
 use synod_cli::exit::Result;
 use synod_cli::note;
+use synod_cluster::config::Node;
 use toml::{Table, Value};
 
 use super::failed;
+use super::home::Home;
+use crate::nodes::Nodes;
+
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The settings of a new cluster: DNS is on, at its default port.
 pub(super) const OF_NEW_CLUSTER: &str = "[dns]";
@@ -39,6 +45,25 @@ pub(super) fn inherit(dir: &Path, settings: &str, tables: &[&str]) -> Result<()>
     write().map_err(|error: io::Error| failed(format!("{}: {error}", dir.display())))
 }
 
+/// Asks the other members for the settings of a node that has lost its data, and has no token.
+pub(super) async fn recover(home: &Home, node: &Node) -> Result<()> {
+    if !node.services.has("tasks") || node.dir.join(TASK_SETTINGS).exists() {
+        return Ok(());
+    }
+    let members = home.folder.cluster().map(|cluster| cluster.nodes).unwrap_or_default();
+    let others = members.into_iter().filter(|member| member.id != node.id);
+    let others = Nodes::new(others.map(|member| member.client).collect(), TIMEOUT, false);
+    home.log_in()?;
+    match others.ask::<Directory>("directory", "null").await {
+        Ok(directory) => inherit(&node.dir, &directory.task_settings, OF_MEMBERS),
+        // The certificate may have expired, and only the node's start renews it.
+        Err(_) => {
+            note!("No member has sent its {TASK_SETTINGS}. Copy that file, and restart this node.");
+            Ok(())
+        }
+    }
+}
+
 /// Fits the restored file in `dir` to a machine that may have another address.
 pub(super) fn relocate(dir: &Path) -> Result<()> {
     let folder = Folder(dir.into());
@@ -60,7 +85,7 @@ fn parse(text: &str, whose: &str) -> Result<Table> {
 fn remove_addresses(settings: &mut Table) {
     if let Some(Value::Table(agent)) = settings.get_mut("agent") {
         agent.remove("hostname");
-        // Loopback and the wildcard mean the same on every machine, here and below.
+        // Localhost and the wildcard mean the same on every machine, here and below.
         let listen = agent.get("listen").and_then(|listen| listen.as_str()?.parse().ok());
         if listen.is_some_and(is_of_one_machine) {
             agent.remove("listen");
@@ -76,8 +101,8 @@ fn remove_addresses(settings: &mut Table) {
     }
 }
 
-fn is_of_one_machine(ip: std::net::IpAddr) -> bool {
-    !ip.is_loopback() && !ip.is_unspecified()
+fn is_of_one_machine(ip: IpAddr) -> bool {
+    !ip.is_unspecified() && ip != Ipv4Addr::LOCALHOST && ip != Ipv6Addr::LOCALHOST
 }
 
 #[cfg(test)]

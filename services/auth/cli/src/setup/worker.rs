@@ -153,7 +153,11 @@ impl Worker {
         }
         store(home, &welcome)?;
         if self.kind() == Kind::Agent && !home.is_worker() {
-            task_settings::inherit(&self.dir, &welcome.task_settings, task_settings::OF_AGENTS)?;
+            task_settings::inherit(
+                &self.dir,
+                &welcome.directory.task_settings,
+                task_settings::OF_AGENTS,
+            )?;
         }
 
         // A file that stays the same keeps its comments.

@@ -138,6 +138,7 @@ impl Keeper {
             names: self.settings.names.clone(),
             authority: authority.into(),
             roster: None,
+            task_settings: String::new(),
         }
     }
 
