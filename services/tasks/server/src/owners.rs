@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use synod_http::Security;
 use synod_runtime::{Handle, Oneshot, Outcome};
 use synod_tasks_core::master::{Input, Output};
-use synod_tasks_core::{App, AppName, Cluster, FrameworkInfo, Order, Replicated, Text};
+use synod_tasks_core::{App, AppName, FrameworkInfo, Order, Replicated, Text};
 use tokio::time::timeout;
 
 use crate::access::Access;
@@ -197,16 +197,20 @@ impl Front {
 }
 
 impl AtMaster {
-    /// Makes the caller the owner of an app whose owner was removed. Otherwise an order that starts
-    /// the app would be undone a moment later.
+    /// Makes the caller the owner of an app whose owner was removed. Refuses an app whose identity was.
+    /// Otherwise an order that starts the app would be undone a moment later.
     pub(crate) async fn adopt(&self, access: &Access, name: &AppName) -> Answer<()> {
         if self.0.users().is_none() {
             return Ok(());
         }
         let wanted = name.clone();
-        let owner =
-            move |cluster: &Cluster| cluster.registry.apps.get(&wanted)?.options().owner.clone();
-        let Some(from) = self.look(owner).await?.filter(|owner| self.0.is_removed(owner)) else {
+        let app = self.look(move |cluster| cluster.registry.apps.get(&wanted).cloned()).await?;
+        let Some(app) = app else { return Ok(()) };
+        if let Some(user) = identity_of(&app) {
+            self.0.check_identity(&user).await?;
+        }
+        let Some(from) = app.options().owner.clone().filter(|owner| self.0.is_removed(owner))
+        else {
             return Ok(());
         };
         let order = Order::ChangeOwner { name: name.clone(), from, to: self.0.owner(access) };

@@ -108,7 +108,7 @@ async fn an_identity_has_its_users_rights_and_outlasts_a_member() {
 
     assert!(machines.on(2, "users remove shop").err.contains("would stop: shop."));
     machines.done(2, "users remove shop --stop-apps");
-    assert!(machines.on(2, "tasks run --wait --identity shop -- true").err.contains("is no user"));
+    assert!(machines.on(2, "tasks scale shop 1").err.contains("is no user"));
     machines.wait_for(2, "tasks show shop", " of 0 running").await;
 }
 
