@@ -11,10 +11,12 @@ use synod_tls::Connector;
 
 use crate::exit::{Exit, Failure};
 use crate::program::{program, shell_quote};
-use crate::target::{CALLED, EXPLAIN_TIMEOUT_MS};
+use crate::target::CALLED;
 
 /// The default of `synod up --dir`.
 const DEFAULT_DIR: &str = "synod-data";
+/// Time that the nodes have to list their services. It is used up only if none answers.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The folder with this process's keys and `cluster.toml`, if `synod init`, `join` or `connect` made it.
 #[must_use]
@@ -76,7 +78,7 @@ fn is_missing(service: &str) -> bool {
     let Some((addresses, options)) = CALLED.get() else { return false };
     let ask = async {
         let operator = Operator::new(addresses.clone(), options.clone());
-        let nodes = operator.nodes(Duration::from_millis(EXPLAIN_TIMEOUT_MS)).await;
+        let nodes = operator.nodes(SURVEY_TIMEOUT).await;
         let hosted = nodes.services();
         Ok(!hosted.is_empty() && hosted.iter().all(|other| other.name != service))
     };

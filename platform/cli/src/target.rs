@@ -28,7 +28,7 @@ const MAX_OPEN_TIMEOUT_MS: u64 = 5_000;
 const YEAR_MS: u64 = 365 * 86_400_000;
 
 /// Time that a node has to explain why a command has failed, in milliseconds.
-pub(crate) const EXPLAIN_TIMEOUT_MS: u64 = 300;
+const EXPLAIN_TIMEOUT_MS: u64 = 300;
 
 /// The cluster that this process has called.
 pub(crate) static CALLED: OnceLock<(Vec<String>, Options)> = OnceLock::new();

@@ -29,7 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const SLOW: Duration = Duration::from_secs(1);
 /// Age from which the list of members is refreshed after any command.
 const STALE: Duration = Duration::from_secs(3_600);
-const REFRESH_TIMEOUT: Duration = Duration::from_millis(500);
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The arguments of `synod connect`.
 #[derive(Args, Debug)]
