@@ -120,13 +120,6 @@ impl Keeper {
             ))
         })
     }
-
-    /// The addresses that the node's services give to their clients.
-    fn service_ports(&self) -> Vec<String> {
-        let ports = self.node.services.profiles().flat_map(|profile| profile.addresses(&self.node));
-        let addresses = ports.flatten().map(|port| port.announced);
-        addresses.filter(|address| is_host_and_port(address)).collect()
-    }
 }
 
 fn check_token(invitation: Option<&Invitation>) -> Result<&Invitation, String> {
@@ -151,7 +144,6 @@ pub(crate) async fn hello(State(keeper): State<Arc<Keeper>>, body: Bytes) -> Ans
         members: members.map(|(key, _)| key.clone()).collect(),
         services: keeper.node.services.names().map(str::to_owned).collect(),
         node: found.map(|_| keeper.node.me().clone()),
-        service_ports: found.map(|_| keeper.service_ports()).unwrap_or_default(),
     };
     let introduction = serde_json::to_string(&introduction).map_err(Refusal::unavailable)?;
 
@@ -185,7 +177,11 @@ pub(crate) async fn join(State(keeper): State<Arc<Keeper>>, body: Bytes) -> Answ
     }
 
     let recorded = roster.holders.get(&join.key).filter(|holder| holder.role() == *role);
-    let has_moved = matches!(recorded, Some(Holder::Worker { host: old, .. }) if *old != host);
+    let has_moved = match recorded {
+        Some(Holder::Member { hosts, .. }) => !hosts.contains(&host),
+        Some(Holder::Worker { host: old, .. }) => *old != host,
+        Some(Holder::User { .. }) | None => false,
+    };
     let members = keeper.group.status().log.members;
     let admission = Admission {
         invitation,
@@ -196,24 +192,23 @@ pub(crate) async fn join(State(keeper): State<Arc<Keeper>>, body: Bytes) -> Answ
         expires_s: clock::now_s() + USER_LIFETIME_S,
     };
 
-    // A worker's new host must pass the same checks as its first one.
-    let mut commands = Vec::from_iter(has_moved.then(|| dismissal(&join.key)));
-    commands.push(TrustCommand::Admit(admission));
-    rehearse(&rights, &commands)?;
+    // A new host must pass the same checks as a first one. The state skips them for a known key.
+    let key = if has_moved { String::new() } else { join.key.clone() };
+    rehearse(&rights, &TrustCommand::Admit(Admission { key, ..admission.clone() }))?;
 
     // A storage node is admitted again under a new name, which ends its certificate for the old host.
     // If only the dismissal takes effect, a repeated request admits the key as a new one. An agent
     // keeps its record: its certificate has no host, and its tasks are bound to its name.
     let is_renamed = has_moved && matches!(role, Role::Worker(service) if service == "fs");
-    commands.retain(|command| is_renamed || matches!(command, TrustCommand::Admit(_)));
     match role {
         Role::Member => keeper.prove(&join, address, join.node.is_some()).await?,
         Role::Worker(_) => keeper.prove(&join, address, recorded.is_some() && !is_renamed).await?,
         Role::User(_) => {}
     }
-    for command in &commands {
-        keeper.propose(command).await?;
+    if is_renamed {
+        keeper.propose(&dismissal(&join.key)).await?;
     }
+    keeper.propose(&TrustCommand::Admit(admission)).await?;
     keeper.apply().await;
 
     let (_, roster) = keeper.own_authority()?;
@@ -243,13 +238,9 @@ fn complete_for_machine(keeper: &Keeper, directory: &mut Directory, roster: &Ros
     directory.task_settings = settings.unwrap_or_default();
 }
 
-/// Refuses commands that the state would refuse, before the first of them takes effect.
-fn rehearse(rights: &Rights, commands: &[TrustCommand]) -> Result<(), Refusal> {
-    let mut copy = rights.clone();
-    for command in commands {
-        copy.apply(Index(0), &command.encode(clock::now_s())).map_err(Refusal::refused)?;
-    }
-    Ok(())
+/// Refuses a command that the state would refuse. Changes nothing.
+fn rehearse(rights: &Rights, command: &TrustCommand) -> Result<(), Refusal> {
+    rights.clone().apply(Index(0), &command.encode(clock::now_s())).map_err(Refusal::refused)
 }
 
 /// The host of an address, in the one spelling by which hosts are compared.

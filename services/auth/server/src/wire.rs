@@ -57,9 +57,6 @@ pub struct Introduction {
     /// The addresses that the answering member publishes. Only for a known token; 0.1.5 sends none.
     #[serde(default)]
     pub node: Option<Member>,
-    /// The addresses of that member's services, as for `node`.
-    #[serde(default)]
-    pub service_ports: Vec<String>,
 }
 
 /// The request of `/auth/join`.

@@ -107,7 +107,8 @@ pub(super) fn check_not_loopback(address: &str, listen: Option<IpAddr>) -> Resul
 pub(super) fn cannot_listen(address: &str, error: &io::Error) -> Failure {
     let advice = match error.kind() {
         io::ErrorKind::AddrNotAvailable => {
-            "behind NAT, give the public address in --address, and the machine's own in --listen"
+            "give a current address of this machine in --address; behind NAT, give the public one there, \
+             and the machine's own in --listen"
         }
         _ => "name another in --address",
     };

@@ -1,8 +1,9 @@
 //! Verifies a cluster by a token, and then sends the token to it.
 
+use std::io;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::try_join_all;
 use serde_json::json;
 use synod_auth_server::wire::{Hello, Introduction, Join, Welcome, token_id};
 use synod_cli::exit::{Exit, Failure, Result};
@@ -28,7 +29,6 @@ pub(super) struct Verified {
     pub(super) services: Vec<String>,
     /// The member that has answered. `None` if it runs 0.1.5, which proves no address.
     node: Option<Member>,
-    service_ports: Vec<String>,
     addresses: Vec<String>,
     connector: Connector,
     secret: String,
@@ -62,7 +62,7 @@ impl Verified {
 
         let at = addresses.join(", ");
         let foreign = || rejected(format!("the token is for another cluster than the one at {at}"));
-        let Introduction { lineage, authorities, members, services, node, service_ports } =
+        let Introduction { lineage, authorities, members, services, node } =
             serde_json::from_str(&text).map_err(|_| foreign())?;
         let pinned = authorities.iter().find(|authority| Token::pin_of(authority) == token.pin);
         let pinned = pinned.ok_or_else(foreign)?;
@@ -85,7 +85,6 @@ impl Verified {
             lineage,
             services,
             node,
-            service_ports,
             addresses: addresses.into(),
             connector: Connector::new(tls),
             secret,
@@ -100,25 +99,22 @@ impl Verified {
             return Ok(());
         };
 
-        // The handshake shows that the port leads to a member, with a certificate for that host.
-        let peer = (kind == Kind::Member).then_some(&node.peer);
-        let needed = [&node.client].into_iter().chain(&node.http).chain(peer);
-        if let Some(failure) = unreached(&self.connector, needed).await.first() {
-            return Err(rejected(format!(
+        // The handshake shows that a port leads to a member, with a certificate for that host. The
+        // peer port gets none: it would log a warning about a caller without a node's certificate.
+        let plain = Connector::default();
+        let mut attempts = vec![reach(&self.connector, &node.client)];
+        attempts.extend(node.http.iter().map(|http| reach(&self.connector, http)));
+        if kind == Kind::Member {
+            attempts.push(reach(&plain, &node.peer));
+        }
+        try_join_all(attempts).await.map(drop).map_err(|failure| {
+            rejected(format!(
                 "this machine cannot reach an address that node {0} publishes, {failure}; open that \
                  port in the firewall, or forward it behind NAT; if the address is wrong, stop node \
                  {0}, and give it another with `synod join --address`",
                 node.id
-            )));
-        }
-
-        // A firewall may keep the ports of services for the clients.
-        if kind == Kind::Member {
-            for failure in unreached(&Connector::default(), self.service_ports.iter()).await {
-                note!("This machine cannot reach a service of node {} at {failure}.", node.id);
-            }
-        }
-        Ok(())
+            ))
+        })
     }
 
     /// Has the cluster record a key. The request gets the token's secret here.
@@ -129,17 +125,9 @@ impl Verified {
     }
 }
 
-/// The addresses to which no connection can be made, each as `ADDRESS: REASON`.
-async fn unreached<'a>(
-    connector: &Connector,
-    addresses: impl Iterator<Item = &'a String>,
-) -> Vec<String> {
-    let attempts = addresses.map(async |address| {
-        match timeout(PORT_TIMEOUT, connector.connect(address)).await {
-            Ok(Ok(_)) => None,
-            Ok(Err(error)) => Some(format!("{address}: {error}")),
-            Err(_) => Some(format!("{address}: timed out")),
-        }
-    });
-    join_all(attempts).await.into_iter().flatten().collect()
+/// Connects to an address. The error names it.
+async fn reach(connector: &Connector, address: &str) -> io::Result<()> {
+    let connected = timeout(PORT_TIMEOUT, connector.connect(address)).await;
+    let connected = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    connected.map(drop).map_err(|error| io::Error::other(format!("{address}: {error}")))
 }

@@ -1,10 +1,11 @@
 //! Gets a machine its keys and its node's file: the step from *new* to *admitted* in [`join`](super::join).
 
+use std::fs;
 use std::path::Path;
 
 use synod_auth_server::folder::Folder;
 use synod_auth_server::wire::{Join, Welcome};
-use synod_cli::exit::Result;
+use synod_cli::exit::{Exit, Result};
 use synod_cli::note;
 use synod_cluster::config::{Member, Node};
 use synod_rights::trust::Holder;
@@ -87,10 +88,21 @@ pub(super) async fn admit_machine(
     proof: Proof,
     join: Join,
 ) -> Result<Welcome> {
+    let is_new = home.folder.public_key().is_err();
     let key = home.folder.make_key().map_err(failed)?;
     let address = Some(proof.address.clone());
     let join = Join { key: key.public(), address, ports: proof.ports(), ..join };
-    proof.during(&key, cluster.admit(join)).await?
+    let admitted = proof.during(&key, cluster.admit(join)).await?;
+
+    // The folder makes a machine look like a part of a cluster. An older key stays, as does one after
+    // an unknown outcome, because the cluster may have recorded it.
+    if is_new
+        && admitted.as_ref().is_err_and(|failure| failure.exit == Exit::NotDone)
+        && let Some(file) = Folder::settings(&home.folder.0).key
+    {
+        fs::remove_file(file).and_then(|()| fs::remove_dir(&home.folder.0)).ok();
+    }
+    admitted
 }
 
 /// A node that listens as the new one will. Its ids do not affect that.

@@ -106,9 +106,9 @@ impl Home {
                 // The node's user must pass through, whatever root's umask is.
                 fs::set_permissions(&self.dir, fs::Permissions::from_mode(0o755))?;
             }
-            DirBuilder::new().recursive(true).mode(0o700).create(&self.folder.0)?;
             let lock = File::open(&self.dir)?;
-            lock.lock().map(|()| lock)
+            lock.lock()?;
+            DirBuilder::new().recursive(true).mode(0o700).create(&self.folder.0).map(|()| lock)
         };
         create().map_err(|error: std::io::Error| {
             failed(format!("cannot use {}: {error}", self.dir.display()))

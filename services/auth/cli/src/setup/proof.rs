@@ -6,7 +6,7 @@ use synod_auth_server::callback::{answer_during, call};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cluster::config::Node;
 use synod_cluster::listening::{Listening, listen};
-use synod_tls::address::resolvable;
+use synod_tls::address::{host, resolvable};
 use synod_tls::issuing::Key;
 use tokio::net::TcpListener;
 
@@ -43,10 +43,10 @@ impl Proof {
         disks: usize,
     ) -> Result<Self> {
         let local = address::listening_at(address, listen);
-        let (host, first) = address::split(&local);
+        let (local_host, first) = address::split(&local);
         let mut proof = Self::none(address);
         for port in (first..=u16::MAX).take(disks) {
-            let local = format!("{host}:{port}");
+            let local = format!("{local_host}:{port}");
             let bound = TcpListener::bind(&*resolvable(&local)).await;
             proof.listeners.push(bound.map_err(|error| address::cannot_listen(&local, &error))?);
         }
@@ -68,7 +68,14 @@ impl Proof {
         for port in ports {
             let locals = Vec::from_iter(hosts.iter().map(|&ip| SocketAddr::new(ip, port)));
             if let Ok(listener) = TcpListener::bind(&locals[..]).await {
-                return Ok(Self { address: address.into(), listeners: vec![listener] });
+                let proof = Self { address: address.into(), listeners: vec![listener] };
+
+                // An agent forwards its fixed ports to the published address, also for its own tasks.
+                let is_local = TcpListener::bind((host(address), 0)).await.is_ok();
+                if !is_local {
+                    proof.check_own_call().await?;
+                }
+                return Ok(proof);
             }
         }
         Err(Failure::new(Exit::Address, "no port for tasks is free; nothing was changed"))
@@ -95,8 +102,8 @@ impl Proof {
         let called = self.during(&key, call(&self.address, &self.ports(), &key.public())).await?;
         called.map_err(|why| {
             let what = format!(
-                "this machine must reach itself, but {why}; check --address and --listen, and have \
-                 the NAT forward the port, also for connections from inside; nothing was changed"
+                "this machine must reach itself, but {why}; check the address; behind NAT, forward the \
+                 port also for connections from inside, or add the address to `lo`; nothing was changed"
             );
             Failure::new(Exit::Address, what)
         })

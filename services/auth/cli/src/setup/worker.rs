@@ -40,6 +40,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Time that a new worker has to register.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const LOCK_FILE: &str = "worker.lock";
+/// The host that was last proved for an agent. The roster has only its first one. 0.1.5 wrote no such file.
+const HOST_FILE: &str = "host";
 /// The first and the last port of tasks, unless an agent's `tasks.toml` has others.
 const TASK_PORTS: (u16, u16) = (31_000, 32_000);
 
@@ -152,6 +154,9 @@ impl Worker {
             return Err(rejected("a member of 0.1.5 cannot change this address; upgrade it first"));
         }
         store(home, &welcome)?;
+        if self.kind() == Kind::Agent {
+            home.folder.write(HOST_FILE, &canonical_host(&self.address)).map_err(failed)?;
+        }
         if self.kind() == Kind::Agent && !home.is_worker() {
             task_settings::inherit(
                 &self.dir,
@@ -246,6 +251,10 @@ pub(super) async fn join(
 fn has_moved(worker: &Worker, home: &Home) -> Result<bool> {
     if !home.is_worker() {
         return Ok(false);
+    }
+    let proved = home.folder.read(HOST_FILE).map_err(failed)?;
+    if proved.is_some_and(|host| host != canonical_host(&worker.address)) {
+        return Ok(true);
     }
     let roster = home.folder.roster().map_err(failed)?.unwrap_or_default();
     Ok(Worker::read(home)? != *worker || worker.has_moved_in(&roster, home)?)

@@ -49,8 +49,16 @@ fn a_blocked_port_on_either_side_is_found_before_anything_is_recorded() {
         assert_refused(&ran, &[cause, &format!("{host}:{port}"), "firewall", "NAT", "--address"]);
         change_rule("del");
     }
+
+    // This namespace has no route to that address, like a machine whose NAT sends nothing back.
+    let public = machines.flags(2).replace(&machines.host(2), "192.0.2.1");
+    assert_refused(&machines.on(2, &format!("join {agent} {public}")), &["reach itself"]);
+
     assert_eq!(machines.holders(1), ["node-1"]);
+    assert!(!machines.path(2, "tls").exists());
     assert!(machines.join(2, &member).contains("Node 2 serves"));
+    let log = fs::read_to_string(machines.path(1, "data/synod.log")).unwrap();
+    assert!(!log.contains("speaks no TLS"), "{log}");
 }
 
 #[test]
@@ -98,10 +106,13 @@ async fn workers_change_their_addresses_with_a_token() {
     assert_refused(&machines.on(3, &taken), &["cannot share"]);
     assert_eq!(machines.holders(1), ["fs:2", "node-1", "tasks:3"]);
 
-    let file = machines.path(2, "worker.toml");
-    let text = fs::read_to_string(&file).unwrap();
-    fs::write(&file, text.replace(&machines.host(2), &machines.host(4))).unwrap();
-    assert_refused(&machines.on(2, &format!("join {}", flags_at(&machines, 2, 4))), &["token"]);
+    for (machine, new) in [(2, 4), (3, 5)] {
+        let file = machines.path(machine, "worker.toml");
+        let text = fs::read_to_string(&file).unwrap();
+        fs::write(&file, text.replace(&machines.host(machine), &machines.host(new))).unwrap();
+        let starting = format!("join {}", flags_at(&machines, machine, new));
+        assert_refused(&machines.on(machine, &starting), &["token"]);
+    }
 
     machines.done(2, &moving);
     machines.done(3, &format!("join {agent} {}", flags_at(&machines, 3, 5)));
@@ -111,6 +122,13 @@ async fn workers_change_their_addresses_with_a_token() {
     machines.wait_for(1, "doctor", "ok       connections").await;
     fs::write(machines.dir.path().join("file"), vec![7; 200_000]).unwrap();
     machines.done(1, "fs put file /file");
+
+    // The storage node has a certificate for its host, so it could pass for a member that moves there.
+    let member = machines.invite(1, "");
+    machines.join(6, &member);
+    machines.kill(6).await;
+    let taken = format!("join {member} {}", flags_at(&machines, 6, 4));
+    assert_refused(&machines.on(6, &taken), &["cannot share"]);
 }
 
 #[tokio::test]
