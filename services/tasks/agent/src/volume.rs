@@ -3,7 +3,7 @@
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -102,7 +102,10 @@ fn hand_over(folder: &File, former: u32, to: (u32, u32), depth: usize) -> io::Re
 /// The master stops the old task first, but does not wait for one that it has given up.
 pub(crate) async fn lock(path: &Path) -> io::Result<File> {
     // The lock is on a file beside the volume, because a program may lock its own data folder.
-    let lock = File::create(path.with_added_extension("lock"))?;
+    // Another app could hold the lock of a file that it may read.
+    let mut options = File::options();
+    options.write(true).create(true).truncate(false).mode(0o600);
+    let lock = options.open(path.with_added_extension("lock"))?;
     loop {
         match lock.try_lock() {
             Ok(()) => return Ok(lock),

@@ -61,7 +61,7 @@ async fn an_app_keeps_its_own_user_and_reads_nothing_of_the_node_or_of_other_app
     let container = machines.objects(1, "tasks ps web")[0]["container"].take();
     let script = format!(
         "cd $MESOS_SANDBOX; echo $USER
-         for path in {} ../../journal ../../volumes/web.0 ../{}; do test -r $path && echo $path; done; true",
+         for path in {} ../../journal ../../volumes/web.0 ../../volumes/web.0.lock ../{}; do test -r $path && echo $path; done; true",
         key.display(),
         container.as_str().unwrap()
     );
