@@ -96,9 +96,16 @@ impl<R: Rules> Master<R> {
     /// Follows the rules of Debian's cron(8).
     fn correct_schedule(&mut self, app: &App, Shift { step_ms, now_ms }: Shift) {
         let (Some(runs), Some(schedule)) = (app.runs(), &app.options().schedule) else { return };
-        // After a small step back, a fixed time of day must not run twice, but a schedule such as
-        // "every minute" must not pause.
-        let waited_ms = if schedule.has_fixed_times() { CORRECTION_MS } else { SKEW_MS };
+        let waited_ms = if step_ms < -(CORRECTION_MS as i64) {
+            // The step that this one corrects may have skipped times that are still to come.
+            0
+        } else if schedule.has_fixed_times() {
+            // After a small step back, a fixed time of day must not run twice.
+            CORRECTION_MS
+        } else {
+            // A schedule such as "every minute" must not pause.
+            SKEW_MS
+        };
         let is_in_future = runs.handled_ms > now_ms + waited_ms;
         // The times that a correction skips were handled before the clock went wrong, or have not come.
         let has_skipped = step_ms > CORRECTION_MS as i64 && runs.handled_ms < now_ms;

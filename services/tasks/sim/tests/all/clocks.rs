@@ -58,6 +58,17 @@ fn a_correction_neither_starts_a_run_nor_stops_the_schedule() {
 }
 
 #[test]
+fn a_correction_runs_the_times_that_the_wrong_clock_has_skipped() {
+    let mut sim = cluster();
+    schedule(&mut sim, "0 8 * * *");
+    // The skipped times end less than three hours after the correction, as after any lasting error.
+    sim.set_clock_ahead(2 * DAY + 3 * HOUR + 10_000);
+    sim.pass(20_000);
+    sim.set_clock_ahead(2 * DAY);
+    assert!(runs_now(&mut sim));
+}
+
+#[test]
 fn a_small_step_back_repeats_no_fixed_time_and_pauses_no_wildcard() {
     for (cron, step_ms, goes_on) in [
         ("0 8 * * *", HOUR, false),
