@@ -6,6 +6,8 @@ use super::*;
 use crate::saved::{Purpose, choose};
 use crate::schedule::progress::Progress;
 
+const HOUR: u64 = 3_600_000;
+const DAY: u64 = 24 * HOUR;
 const A: &[u8] = &[1; 10_000];
 const B: &[u8] = &[2; 10_000];
 
@@ -87,16 +89,33 @@ fn the_backups_that_were_written_last_are_kept_and_restored_whatever_their_dates
 }
 
 #[test]
+fn a_clock_that_is_set_just_after_the_start_delays_no_backup() {
+    let dir = tempfile::tempdir().unwrap();
+    add(dir.path(), summary(10 * DAY, 0), &[A]);
+
+    // A machine without a battery starts with the time of its shutdown, here 23 hours ago.
+    let start_ms = 10 * DAY;
+    let mut progress = Progress::new(1, Duration::from_millis(DAY), start_ms);
+    let mut is_due = |elapsed_ms: u64, step_ms: u64| {
+        let steady_ms = start_ms + elapsed_ms;
+        progress.update(Contents::read(dir.path()).unwrap(), steady_ms, steady_ms + step_ms)
+    };
+    assert!(!is_due(0, 0));
+    assert!(!is_due(60_000, 23 * HOUR));
+    assert!(is_due(HOUR, 23 * HOUR));
+}
+
+#[test]
 fn no_step_of_the_clock_changes_when_the_next_backup_is_due() {
-    const DAY: u64 = 86_400_000;
     let dir = tempfile::tempdir().unwrap();
     let mut progress = Progress::new(1, Duration::from_millis(DAY), 10 * DAY);
     let mut is_due = |steady_ms: u64, wall_ms: u64| {
         progress.update(Contents::read(dir.path()).unwrap(), steady_ms, wall_ms)
     };
     add(dir.path(), summary(10 * DAY, 0), &[A]);
-    for wall_ms in [10 * DAY, 12 * DAY, 8 * DAY] {
-        assert!(!is_due(10 * DAY, wall_ms));
+    assert!(!is_due(10 * DAY, 10 * DAY));
+    for wall_ms in [12 * DAY, 8 * DAY] {
+        assert!(!is_due(10 * DAY + HOUR, wall_ms));
     }
     assert!(is_due(11 * DAY, 9 * DAY));
 

@@ -6,13 +6,14 @@ use std::time::Duration;
 use synod_io::duration;
 use synod_lifecycle::{Health, Problem};
 
-use crate::folder::Contents;
+use crate::folder::{Backup, Contents};
 
 /// Time after a node's start in which NTP may not have set its clock yet.
 const CLOCK_DOUBT: Duration = Duration::from_hours(1);
 
 /// All times here are [steady](synod_io::clock::steady_ms), so that a step of the wall clock neither
-/// delays a backup nor causes one, which would displace the oldest.
+/// delays a backup nor causes one, which would displace the oldest. Only the backups from before the
+/// node's start follow the wall clock, until NTP has had time to set it.
 pub(crate) struct Progress {
     node: u64,
     every: Duration,
@@ -21,22 +22,34 @@ pub(crate) struct Progress {
     read_ms: u64,
     /// This founding's backups at that time, each with its date converted to the steady clock.
     contents: Contents,
+    /// The newest pack in the first reading that had a backup.
+    first_seen_pack: Option<u64>,
     /// The reason why the last attempt has failed.
     pub(super) failure: Option<String>,
 }
 
 impl Progress {
     pub(crate) fn new(node: u64, every: Duration, now_ms: u64) -> Self {
-        let contents = Contents::default();
-        Self { node, every, started_ms: now_ms, read_ms: now_ms, contents, failure: None }
+        Self {
+            node,
+            every,
+            started_ms: now_ms,
+            read_ms: now_ms,
+            contents: Contents::default(),
+            first_seen_pack: None,
+            failure: None,
+        }
     }
 
     /// Records the folder's contents, and returns whether a backup is due.
     pub(crate) fn update(&mut self, mut contents: Contents, now_ms: u64, wall_ms: u64) -> bool {
         let every_ms = self.every.as_millis() as u64;
         let known = &self.contents.backups;
+        // A clock that was behind at the start has made the backups of that time seem younger.
+        let is_settled =
+            |old: &&Backup| old.rank().0 > self.first_seen_pack || !self.may_be_early(now_ms);
         let dates: BTreeMap<_, _> =
-            known.iter().map(|old| (&old.path, old.summary.taken_ms)).collect();
+            known.iter().filter(is_settled).map(|old| (&old.path, old.summary.taken_ms)).collect();
         let newest_pack = known.first().map(|newest| newest.rank().0);
         for backup in &mut contents.backups {
             let age_ms = wall_ms.checked_sub(backup.summary.taken_ms);
@@ -55,6 +68,7 @@ impl Progress {
         (self.contents, self.read_ms) = (contents, now_ms);
 
         let newest = self.contents.backups.first();
+        self.first_seen_pack = self.first_seen_pack.or(newest.and_then(|newest| newest.rank().0));
         newest.is_none_or(|newest| newest.summary.taken_ms + every_ms <= now_ms)
     }
 
