@@ -23,7 +23,7 @@ use crate::mounts::{Reservation, Session};
 use crate::objects::Upload;
 use crate::objects::successors::Place;
 use crate::objects::uploads::UploadName;
-use crate::removals::{Removal, RemovedLink};
+use crate::removals::{EntryClock, Removal, RemovedLink};
 use crate::state::Counters;
 use crate::trash::Trashed;
 use crate::tree::Inode;
@@ -78,7 +78,7 @@ enum Row {
     /// This row is present only from feature level 7 on.
     Handles(Handle, HandleRange),
     /// This row is present only from feature level 8 on.
-    HasLevel8,
+    EntryClock(EntryClock),
 }
 
 fn rows<'a, K: Clone + 'a, V: Clone + 'a>(
@@ -137,7 +137,7 @@ impl<R: Rules> Namespace<R> {
             .chain(pieces(of_level_5, PIECE_ROWS))
             .chain(pieces(of_level_6, PIECE_ROWS))
             .chain(pieces(rows(&self.handles, Row::Handles), PIECE_ROWS))
-            .chain(pieces(self.has_level_8.then_some(Row::HasLevel8).into_iter(), 1))
+            .chain(pieces(self.entry_clock.map(Row::EntryClock).into_iter(), 1))
             .chain(pieces(large, LARGE_PIECE_ROWS))
             .chain(pieces(rows(&self.mounts.sessions, Row::Session), 1))
     }
@@ -186,7 +186,7 @@ impl<R: Rules> Namespace<R> {
             Row::HasLevel6(since_ms) => {
                 (self.has_level_6, self.level_6_since_ms) = (true, since_ms);
             }
-            Row::HasLevel8 => self.has_level_8 = true,
+            Row::EntryClock(clock) => self.entry_clock = Some(clock),
             Row::Handles(first, range) => drop(self.handles.insert(first, range)),
             Row::Arrival(id, time_ms) => drop(self.arrivals.insert(id, time_ms)),
             Row::Vacated(place, uptime_ms) => self.private_names.remember(place, uptime_ms),

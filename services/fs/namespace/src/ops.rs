@@ -136,7 +136,8 @@ impl<R: Rules> Namespace<R> {
                 Vec::new()
             }
             Op::EnableLevel8 => {
-                self.has_level_8 = true;
+                self.entry_clock.get_or_insert_default();
+                self.set_time(self.counters.now_ms);
                 Vec::new()
             }
             Op::Object(op) => self.change_objects(*op)?,

@@ -16,6 +16,8 @@ use crate::{InodeId, Namespace, Path};
 
 /// A file that is removed at a lower age is temporary, and stays in the trash for only as long.
 pub(crate) const TEMPORARY_MS: u64 = 600_000;
+/// The smallest step back of the entries' clock that is noticed. Entries may overtake each other.
+const STEP_BACK_MS: u64 = 60_000;
 /// The most bytes of temporary files in the trash. The newest stays in any case.
 const MAX_TEMPORARY_BYTES: u64 = 4 << 30;
 /// The most remembered names of files that have other names left.
@@ -67,6 +69,15 @@ pub(crate) struct RemovedLink {
     pub(crate) file: InodeId,
     pub(crate) remover: Remover,
     pub(crate) uptime_ms: u64,
+}
+
+/// The record of the entries' clock. After a step back, a file of any age may seem young.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) struct EntryClock {
+    /// The time in the last entry that had one.
+    last_ms: u64,
+    /// The last number that was given out before the latest step back.
+    last_before_step: u64,
 }
 
 #[derive(Clone, Default)]
@@ -124,11 +135,20 @@ impl Removals {
 }
 
 impl<R: Rules> Namespace<R> {
+    pub(crate) fn set_time(&mut self, now_ms: u64) {
+        self.counters.now_ms = now_ms;
+        // The entries of duties have no time.
+        let Some(clock) = self.entry_clock.as_mut().filter(|_| now_ms > 0) else { return };
+        if clock.last_ms.saturating_sub(now_ms) > STEP_BACK_MS {
+            clock.last_before_step = self.counters.last;
+        }
+        clock.last_ms = now_ms;
+    }
+
     pub(crate) fn is_young(&self, id: InodeId) -> bool {
         let created_ms = self.details.get(&id).map_or(0, |details| details.created_ms);
         let now_ms = self.counters.now_ms;
-        // After the clock has stepped back, a file of any age may seem to be from the future.
-        let is_age_unknown = self.has_level_8 && created_ms > now_ms.saturating_add(TEMPORARY_MS);
+        let is_age_unknown = self.entry_clock.is_some_and(|clock| id.0 <= clock.last_before_step);
         created_ms > 0 && now_ms < created_ms.saturating_add(TEMPORARY_MS) && !is_age_unknown
     }
 

@@ -26,7 +26,7 @@ use crate::objects::ObjectQuery;
 use crate::objects::successors::PrivateNames;
 use crate::objects::uploads::Uploads;
 use crate::quotas::Quota;
-use crate::removals::Removals;
+use crate::removals::{EntryClock, Removals};
 use crate::sessions::Sessions;
 use crate::trash::Trashed;
 use crate::tree::{Inode, ROOT};
@@ -70,8 +70,8 @@ pub struct Namespace<R = Sound> {
     pub(crate) has_objects: bool,
     /// Whether feature level 6 was enabled. Until then the state behaves as older programs do.
     pub(crate) has_level_6: bool,
-    /// Whether feature level 8 was enabled. Until then the state behaves as older programs do.
-    pub(crate) has_level_8: bool,
+    /// Present once feature level 8 was enabled. Until then the state behaves as older programs do.
+    pub(crate) entry_clock: Option<EntryClock>,
     /// The time at which `arrivals` began.
     pub(crate) level_6_since_ms: u64,
     /// The time at which each inode last got a name or new contents.
@@ -165,7 +165,7 @@ impl<R: Rules> Namespace<R> {
             is_extended: false,
             has_objects: false,
             has_level_6: false,
-            has_level_8: false,
+            entry_clock: None,
             level_6_since_ms: 0,
             arrivals: OrdMap::new(),
             disks: Disks::default(),
@@ -244,7 +244,7 @@ impl<R: Rules> Namespace<R> {
     /// Whether the log has raised the one flag that waits for the end of an upgrade from 0.1.5.
     #[must_use]
     pub fn has_level_8(&self) -> bool {
-        self.has_level_8
+        self.entry_clock.is_some()
     }
 
     pub(crate) fn next_number(&mut self) -> u64 {
@@ -340,7 +340,7 @@ impl<R: Rules> StateMachine for Namespace<R> {
 
     fn apply(&mut self, _: Index, entry: &[u8]) -> Response {
         let Entry { now_ms, command } = synod_codec::decode(entry).map_err(|_| Error::Malformed)?;
-        self.counters.now_ms = now_ms;
+        self.set_time(now_ms);
         match command {
             Command::Change(id, path, change) => self.once(id, |state| state.change(&path, change)),
             Command::Lease(request) => {

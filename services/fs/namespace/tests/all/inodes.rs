@@ -249,12 +249,21 @@ fn an_open_file_outlives_its_name_and_a_temporary_one_skips_the_trash() {
 fn a_clock_that_has_stepped_back_makes_no_file_temporary() {
     let mut master = Master::new();
     master.perform(Op::EnableLevel8).unwrap();
+    let make = |master: &mut Master, path: &str| {
+        let id = master.make(file(name(path)));
+        master.write(id, 0, 10);
+    };
+    make(&mut master, "/yesterday");
     master.now_ms += 86_400_000;
-    let id = master.make(file(name("/f")));
-    master.write(id, 0, 10);
+    make(&mut master, "/today");
     master.now_ms -= 86_400_000;
-    master.perform(Op::Remove { name: Name::In(ROOT, "f".into()), is_directory: false }).unwrap();
-    assert_eq!(master.trash().len(), 1);
+    make(&mut master, "/temporary");
+
+    for (file, in_trash) in [("yesterday", 1), ("today", 2), ("temporary", 2)] {
+        let name = Name::In(ROOT, file.into());
+        master.perform(Op::Remove { name, is_directory: false }).unwrap();
+        assert_eq!(master.trash().len(), in_trash, "{file}");
+    }
 }
 
 #[test]
