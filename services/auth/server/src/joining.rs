@@ -32,7 +32,7 @@ use crate::keeper::Keeper;
 use crate::refusal::{Answer, Refusal, parse, respond};
 use crate::routes::catch_up;
 use crate::secrets::digest_of;
-use crate::wire::{Hello, Introduction, Join, TASK_SETTINGS, Welcome, token_id};
+use crate::wire::{Directory, Hello, Introduction, Join, TASK_SETTINGS, Welcome, token_id};
 
 /// The lifetime of a laptop's certificate.
 const USER_LIFETIME_S: u64 = 365 * 86_400;
