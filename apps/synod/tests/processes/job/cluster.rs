@@ -158,7 +158,7 @@ async fn a_job_outlives_its_submitter_and_the_leader_and_keeps_its_finished_redu
 }
 
 const TIMEOUTS: synod_net::http::Timeouts =
-    synod_net::http::Timeouts::new(crate::cluster::TIMEOUT, crate::cluster::TIMEOUT);
+    synod_net::http::Timeouts::new(TIMEOUT, TIMEOUT);
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
