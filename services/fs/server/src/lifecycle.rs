@@ -350,7 +350,7 @@ fn add_duplicates(health: &mut Health, reports: &Reports) {
         Problem::warning(
             "disk_duplicated",
             format!(
-                "a copy of disk {} was refused in the last 10 minutes; it named the address {address}",
+                "a copy of disk {} was refused in the last 10 minutes; it claimed the address {address}",
                 disk.0
             ),
             "delete the copied directory, and join its machine anew",

@@ -56,8 +56,8 @@ pub struct AgentView {
     pub containers: BTreeMap<ContainerId, Arc<Container>>,
     /// The outstanding offers of the agent's resources.
     pub offers: BTreeMap<OfferId, Arc<Offer>>,
-    /// The host of the last process that was refused as a copy of this agent, and the time.
-    pub(crate) duplicate: Option<(Text, u64)>,
+    /// The last time at which a copy of this agent was refused.
+    pub(crate) duplicate_refused_ms: Option<u64>,
     /// Pending kills with their grace periods. They are sent again when the agent reconnects.
     pub(crate) kills: BTreeMap<TaskKey, Option<u64>>,
     /// Tasks of apps that have left the address list, and are killed or will be soon.

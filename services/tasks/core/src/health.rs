@@ -103,17 +103,17 @@ impl Cluster {
     }
 
     fn duplicate_problem(&self) -> Problem {
-        let copies = self.agents.iter().filter_map(|(id, agent)| {
-            let (host, at_ms) = agent.duplicate.as_ref()?;
-            let is_recent = self.now_ms < at_ms + DUPLICATE_REPORTED_MS;
-            is_recent.then(|| format!("{} (the copy is at {host})", self.agent_name(id)))
+        let copied = self.agents.iter().filter(|(_, agent)| {
+            agent
+                .duplicate_refused_ms
+                .is_some_and(|at_ms| self.now_ms < at_ms + DUPLICATE_REPORTED_MS)
         });
         let problem = Problem::warning(
             "agents_duplicated",
             "copies of running agents were refused in the last 10 minutes",
             "delete the copied directories, and join their machines anew",
         );
-        affecting(problem, copies.collect())
+        affecting(problem, copied.map(|(id, _)| self.agent_name(id)).collect())
     }
 
     fn agent_problems(&self) -> [Problem; 3] {

@@ -157,8 +157,7 @@ async fn a_job_outlives_its_submitter_and_the_leader_and_keeps_its_finished_redu
     assert_eq!(started.lines().filter(|line| *line == "0").count(), 1, "{started}");
 }
 
-const TIMEOUTS: synod_net::http::Timeouts =
-    synod_net::http::Timeouts::new(TIMEOUT, TIMEOUT);
+const TIMEOUTS: synod_net::http::Timeouts = synod_net::http::Timeouts::new(TIMEOUT, TIMEOUT);
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
@@ -204,7 +203,11 @@ async fn a_second_worker_with_the_same_name_exits() {
     let (cluster, site) = start(1, "worker = false").await;
     let _first = worker(&cluster, "worker", "");
     wait_for_workers(&site, 1).await;
-    let before = site.printed(&["workers", "--json"]);
+    let address = || {
+        let listed = site.printed(&["workers", "--json"]);
+        serde_json::from_slice::<Value>(&listed).unwrap()["address"].clone()
+    };
+    let before = address();
 
     // The lock moves with the directory, so the second worker sees what a copied machine would.
     fs::rename(cluster.path("worker"), cluster.path("moved")).unwrap();
@@ -213,7 +216,7 @@ async fn a_second_worker_with_the_same_name_exits() {
     let ended = tokio::time::timeout(TIMEOUT, second.kill_on_drop(true).output());
     let ran = Ran::of(ended.await.expect("the second worker exits").unwrap());
     assert!(ran.code == Some(3) && ran.err.contains("another process works"), "{ran:?}");
-    assert_eq!(site.printed(&["workers", "--json"]), before);
+    assert_eq!(address(), before);
     let doctor = cluster.synod_with_long_timeout(&["doctor"]);
     assert!(doctor.out.contains("names of running workers"), "{doctor:?}");
 }

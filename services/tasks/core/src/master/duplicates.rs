@@ -56,7 +56,7 @@ impl<R: Rules> Master<R> {
         }
         contest.last_attempt_ms = now_ms;
         if contest.holder_seen_ms >= contest.first_attempt_ms + TAKEOVER_MS {
-            self.agent(id).duplicate = Some((info.hostname.clone(), now_ms));
+            self.agent(id).duplicate_refused_ms = Some(now_ms);
             let why = format!("another process runs as agent {id} at {host}");
             self.send(link, Output::Agent(ToAgent::Duplicate(why.into())));
         }
