@@ -19,7 +19,8 @@ from pathlib import Path
 
 from cluster import ROOT, skip, synod, target
 
-PACKAGES = "systemd-sysv,dbus,iproute2,netbase,procps,nftables,openssh-server,curl,python3"
+# redis-py needs async-timeout on this version of Python.
+PACKAGES = "systemd-sysv,dbus,iproute2,netbase,procps,nftables,openssh-server,curl,python3,python3-async-timeout"
 TOOLS = ("mmdebstrap", "systemd-nspawn", "ip", "nsenter", "setpriv", "unshare")
 FOLDER_VARIABLE = "SYNOD_TEST_HOSTS_FOLDER"
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
