@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fs, io};
 
 use synod_engine::FoundingId;
 use synod_io::file::write_atomically;
+use synod_io::sync::lock;
 use synod_tasks_client::http::Masters;
 use synod_tasks_client::link::{self, AgentFrame, Down, Reader, Up, Writer};
 use synod_tasks_core::ToAgent;
@@ -21,6 +22,9 @@ use crate::founding::OwnFounding;
 /// Maximum messages queued for the master. Beyond it the link is closed, and the next registration
 /// carries the full state.
 pub(crate) const MAX_UNSENT: usize = 16_384;
+
+/// The address of the master that this agent has last had a link to.
+static LATEST_MASTER: Mutex<Option<String>> = Mutex::new(None);
 
 /// An event on the link to the master, with the link's number.
 pub(crate) enum LinkEvent {
@@ -43,7 +47,11 @@ impl KnownMasters {
         let (configured, file) = (placement.masters.clone(), placement.home().join("masters"));
         let text = fs::read_to_string(&file).unwrap_or_default();
         let saved: Vec<_> = text.lines().map(str::to_owned).collect();
-        Self { masters: Masters::new(joined(&configured, &saved)), configured, saved, file }
+
+        // A member without power would cost each request for a task's secrets or files a timeout.
+        let latest = Vec::from_iter(lock(&LATEST_MASTER).clone());
+        let masters = Masters::new(joined(&latest, &joined(&configured, &saved)));
+        Self { configured, saved, file, masters }
     }
 
     pub(crate) fn addresses(&self) -> Vec<String> {
@@ -59,6 +67,7 @@ impl KnownMasters {
     }
 
     fn follow(&mut self, members: Vec<String>) {
+        *lock(&LATEST_MASTER) = members.last().cloned();
         self.masters = Masters::new(joined(&members, &self.configured));
         let (before, after) = (BTreeSet::from_iter(&self.saved), BTreeSet::from_iter(&members));
         if before != after {
