@@ -15,6 +15,8 @@ from cluster import Failure, NodeExited, Nodes, Table, cluster_file, toml
 NODES = (1, 2, 3)
 # Time limit for each command and each wait, in seconds.
 TIMEOUT_S = 180
+# The peer version of the old program. As a setting, it keeps the feature level from rising.
+OLD_PEER_VERSION = 13
 
 
 @dataclasses.dataclass
@@ -60,9 +62,15 @@ class MixedNodes(Nodes):
             log |= {"election_timeout_min_ms": 2000, "election_timeout_max_ms": 3000}
         # Frequent comparisons show whether both programs compute the same state.
         common: dict[str, Table] = {"log": log, "limits": {"compare_interval_ms": 3000}, "cache": {"safe": True}}
+        common["limits"]["peer_version"] = OLD_PEER_VERSION
         for node in NODES:
             tables = "".join(toml(table, f"[{name}]") for name, table in (common | layout.tables[node]).items())
             self.write(node, services, cluster_file(layout.members, layout.cluster, engine), tables)
+
+    def release_level(self) -> None:
+        """Lets the feature level rise once every node has restarted."""
+        for node in NODES:
+            self.file(node).write_text(self.file(node).read_text().replace(f"peer_version = {OLD_PEER_VERSION}\n", ""))
 
     def command(self, node: int) -> list[str]:
         return [self.programs[self.runs[node]], "node", "--config", str(self.file(node)), "--parent", str(os.getpid())]
