@@ -20,7 +20,7 @@ from pathlib import Path
 from cluster import ROOT, skip, synod, target
 
 # redis-py needs async-timeout on this version of Python.
-PACKAGES = "systemd-sysv,dbus,iproute2,netbase,procps,nftables,openssh-server,curl,python3,python3-async-timeout"
+PACKAGES = "systemd-sysv,dbus,iproute2,netbase,procps,nftables,openssh-server,curl,python3,python3-async-timeout,haproxy"
 TOOLS = ("mmdebstrap", "systemd-nspawn", "ip", "nsenter", "setpriv", "unshare")
 FOLDER_VARIABLE = "SYNOD_TEST_HOSTS_FOLDER"
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
