@@ -142,14 +142,23 @@ impl Access {
 
     /// Requires the right to act as a task's identity. Whoever administers users can take any.
     pub(crate) fn require_identity(&self, task: &AppTask) -> Answer<()> {
-        let Some(user) = &task.identity else { return Ok(()) };
-        let name = self.caller.name();
-        if name == Some(user) || self.caller.has(Kind::Admin.on(AUTH, Names::All)) {
+        let Some(user) = task.identity.as_deref().filter(|user| !self.may_act_as(user)) else {
             return Ok(());
-        }
-        let name = name.unwrap_or("the caller");
+        };
+        let name = self.caller.name().unwrap_or("the caller");
         let why = format!("{name} may not act as the identity {user}, which needs admin on {AUTH}");
         Err(self.caller.deny(why).into_response())
+    }
+
+    fn may_act_as(&self, user: &str) -> bool {
+        self.caller.name() == Some(user) || self.caller.has(Kind::Admin.on(AUTH, Names::All))
+    }
+
+    /// Whether [`Self::require_secrets`] would pass. Records no denial.
+    pub(crate) fn has_secrets(&self, task: &AppTask) -> bool {
+        let mut keys = task.secrets.iter().map(|secret| secret.key.as_bytes());
+        task.identity.as_deref().is_none_or(|user| self.may_act_as(user))
+            && keys.all(|key| self.caller.has(Kind::Read.on(KV, Names::One(key))))
     }
 
     /// Requires the rights to a task's identity, and to the keys behind its secrets.

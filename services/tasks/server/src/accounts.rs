@@ -5,13 +5,17 @@
 use serde_json::Value;
 use synod_io::random;
 use synod_lifecycle::Problem;
+use synod_rights::Kind;
 use synod_sandbox::isolation;
-use synod_tasks_client::app_task::APP_LABEL;
+use synod_tasks_client::app_task::{APP_LABEL, AppTask};
+use synod_tasks_client::read::Field;
 use synod_tasks_core::own_user::{self, APP_UIDS, REQUEST};
-use synod_tasks_core::{AppName, AppSpec, Cluster};
+use synod_tasks_core::{App, AppName, AppSpec, Cluster};
 
 use crate::access::Access;
+use crate::owners::name_of;
 use crate::request::{Answer, AtMaster, bad};
+use crate::secrets::settings;
 
 /// The user of the shipped unit.
 const NODE_USER: &str = "synod";
@@ -21,7 +25,7 @@ fn user_in(task: &Value) -> &str {
     task["command"]["user"].as_str().unwrap_or_default()
 }
 
-fn user_of(spec: &AppSpec) -> String {
+pub(crate) fn user_of(spec: &AppSpec) -> String {
     user_in(&serde_json::from_str(&spec.json).unwrap_or_default()).to_owned()
 }
 
@@ -67,17 +71,20 @@ pub(crate) async fn choose_user(master: &AtMaster, access: &Access, app: &mut Va
     let shared = labels.find(|label| label["key"] == APP_LABEL).map(|label| &label["value"]);
     let name: AppName = shared.unwrap_or(&app["name"]).as_str().unwrap_or_default().into();
 
-    let confined = access.confined_user().map(str::to_owned);
+    // Invalid settings are refused when the app is read.
+    let task = AppTask::read(Field("task", &app["task"])).unwrap_or_default();
+    let access = access.clone();
     let choose = move |cluster: &Cluster| {
         let current = cluster.registry.apps.get(&name).map(|app| user_of(&app.spec));
         let case = Case {
             named: &named,
             current: current.as_deref(),
-            confined: confined.as_deref(),
+            confined: access.confined_user(),
             isolates: isolation::is_required(),
         };
         match case.user() {
             REQUEST => unused_user(cluster),
+            user if !may_share(cluster, &access, user, &task) => unused_user(cluster),
             user => user.to_owned(),
         }
     };
@@ -89,6 +96,55 @@ pub(crate) async fn choose_user(master: &AtMaster, access: &Access, app: &mut Va
         command.insert("user".into(), user.into());
     }
     Ok(())
+}
+
+/// The kept versions that run as `user`, unless that is an account. Their tasks can read each
+/// other's variables and files.
+fn versions_of<'a>(cluster: &'a Cluster, user: &str) -> Vec<(&'a App, AppTask)> {
+    if own_user::uid(user).is_none() {
+        return Vec::new();
+    }
+    let mut versions = Vec::new();
+    for app in cluster.registry.apps.values() {
+        // The search of the text saves parsing every definition.
+        let specs = app.specs(usize::MAX).filter(|spec| spec.json.contains(user));
+        let specs = specs.filter(|spec| user_of(spec) == user);
+        versions.extend(specs.map(|spec| (&**app, settings(spec))));
+    }
+    versions
+}
+
+/// An app that runs as `user`, and to whose name or secrets the caller has no right.
+pub(crate) fn closed_app(
+    cluster: &Cluster,
+    access: &Access,
+    kind: Kind,
+    user: &str,
+) -> Option<AppName> {
+    let mut versions = versions_of(cluster, user).into_iter();
+    let closed =
+        versions.find(|(app, task)| !access.has(kind, &app.spec.name) || !access.has_secrets(task));
+    closed.map(|(app, _)| app.spec.name.clone())
+}
+
+/// Whether a submitted `task` may run as a `user` that other versions or apps have.
+fn may_share(cluster: &Cluster, access: &Access, user: &str, task: &AppTask) -> bool {
+    if closed_app(cluster, access, Kind::Write, user).is_some() {
+        return false;
+    }
+
+    // Another owner's code may still run as this user, or return by a rollback. That owner has
+    // shown her right only to the secrets that the user has so far.
+    let versions = versions_of(cluster, user);
+    let mut owners = versions.iter().flat_map(|(app, _)| app.owners());
+    if owners.all(|owner| Some(name_of(owner)) == access.removable_user()) {
+        return true;
+    }
+    let known = || versions.iter().map(|(_, known)| known);
+    let has_key =
+        |key: &str| known().flat_map(|known| &known.secrets).any(|secret| secret.key == key);
+    task.secrets.iter().all(|secret| has_key(&secret.key))
+        && (task.identity.is_none() || known().any(|known| known.identity == task.identity))
 }
 
 /// The uid is random, so that another cluster on the same machine, or a deleted app whose files

@@ -17,11 +17,12 @@ use synod_rights::Kind;
 use synod_tasks_client::app_task::AppTask;
 use synod_tasks_client::exec::{CHUNK_BYTES, PROTOCOL};
 use synod_tasks_client::read::Field;
-use synod_tasks_core::{BUILT_IN, Cluster, ContainerId, Link, State};
+use synod_tasks_core::{AppName, BUILT_IN, Cluster, ContainerId, Link, State};
 use tokio::io::{DuplexStream, copy_bidirectional, duplex};
 use tokio::time::sleep;
 
 use crate::access::Access;
+use crate::accounts;
 use crate::agents::AgentRequest;
 use crate::operator_routes::needed;
 use crate::request::{Answer, AtMaster, bad};
@@ -38,6 +39,8 @@ struct Target {
     link: Link,
     container: ContainerId,
     secrets: AppTask,
+    /// An app with the same uid, which the caller may not enter.
+    closed: Option<AppName>,
 }
 
 pub(crate) async fn open(
@@ -52,9 +55,17 @@ pub(crate) async fn open(
         return Err(refuse(StatusCode::UPGRADE_REQUIRED, "this route is for `synod tasks exec`"));
     }
     let wanted = task.clone();
-    let target = master.look(move |cluster| find(cluster, &wanted)).await?;
+    let rights = access.clone();
+    let target = master.look(move |cluster| find(cluster, &rights, &wanted)).await?;
     let target = target.map_err(|(code, why)| refuse(code, why))?;
     access.require_secrets(&target.secrets)?;
+    if let Some(app) = &target.closed {
+        let why = format!(
+            "{task} shares its user with a version of {app}, so exec needs admin on that app, and \
+             the rights to its secrets"
+        );
+        return Err(caller.deny(why).into_response());
+    }
     let permit = master.stream_permit().await?;
 
     // Each connection is served by its own task, so that it ends when its own caller loses access.
@@ -102,7 +113,7 @@ fn relay(
 }
 
 /// The task with this id, or a running task of the app with this name.
-fn find(cluster: &Cluster, name: &str) -> Result<Target, (StatusCode, String)> {
+fn find(cluster: &Cluster, access: &Access, name: &str) -> Result<Target, (StatusCode, String)> {
     let running = cluster.tasks().filter(|(_, report)| {
         let task = &report.task;
         &*task.key.0 == BUILT_IN
@@ -127,5 +138,6 @@ fn find(cluster: &Cluster, name: &str) -> Result<Target, (StatusCode, String)> {
     let spec = spec.ok_or_else(|| conflict("it is being replaced"))?;
     let json = serde_json::from_str(&spec.json).unwrap_or_default();
     let secrets = AppTask::read(Field("task", &json)).map_err(|why| conflict(&why))?;
-    Ok(Target { link, container: report.task.container, secrets })
+    let closed = accounts::closed_app(cluster, access, Kind::Admin, &accounts::user_of(spec));
+    Ok(Target { link, container: report.task.container, secrets, closed })
 }

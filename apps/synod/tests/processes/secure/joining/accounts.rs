@@ -86,6 +86,56 @@ async fn an_app_keeps_its_own_user_and_reads_nothing_of_the_node_or_of_other_app
 
 #[tokio::test]
 #[ignore = "ci: needs root and namespaces"]
+async fn a_uid_is_shared_only_with_those_who_may_read_its_secrets() {
+    if !can_switch_users() {
+        return;
+    }
+    let machines = Machines::new();
+    machines.init("--services kv,tasks");
+    for words in [
+        "kv put password theirs",
+        "users add ann",
+        "roles grant team read,write,admin tasks team-",
+        "users grant ann team",
+    ] {
+        machines.done(1, words);
+    }
+    machines.done(2, &format!("connect {}", machines.invite(1, "--user ann")));
+    let write = |name: &str, keys: &str| {
+        let file = format!(
+            "name = '{name}'\ncommand = 'sleep 600'\ncpus = 0.1\n{keys}
+             [update]\nmin_healthy = '1ms'\nunlist = '0s'"
+        );
+        fs::write(machines.dir.path().join("app.toml"), file).unwrap();
+    };
+    let applied_uid = |machine, name: &str| {
+        machines.done(machine, "tasks apply app.toml");
+        machines.done(1, &format!("tasks exec {name} -- id -u"))
+    };
+    let one_off_uid = |machine| machines.done(machine, "tasks run --from app.toml -- id -u");
+
+    write("team-a", "");
+    let first = applied_uid(2, "team-a");
+    assert_eq!(one_off_uid(2), first);
+
+    // Ann could roll back to her version, which would then run beside the secret.
+    write("team-a", "secrets = { P = 'password' }");
+    let with_secret = applied_uid(1, "team-a");
+    assert_ne!(with_secret, first);
+    assert_eq!(one_off_uid(1), with_secret);
+
+    // Leaving the secret out of the file gives her no way to the tasks that have it.
+    write("team-a", "");
+    assert_ne!(one_off_uid(2), with_secret);
+    assert_eq!(applied_uid(1, "team-a"), with_secret);
+    let ran = machines.on(2, "tasks exec team-a -- true");
+    assert!(ran.code == Some(3) && ran.err.contains("shares its user"), "{ran:?}");
+    assert_ne!(applied_uid(2, "team-a"), with_secret);
+    machines.done(1, "tasks stop team-a");
+}
+
+#[tokio::test]
+#[ignore = "ci: needs root and namespaces"]
 async fn a_unit_takes_over_the_tasks_of_an_unprivileged_node_and_does_not_make_it_root() {
     if !can_switch_users() {
         return;
