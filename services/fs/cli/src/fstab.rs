@@ -7,13 +7,17 @@ use std::io::{self, BufRead, BufReader};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
-use std::{env, fs};
+use std::sync::mpsc;
+use std::time::Duration;
+use std::{env, fs, thread};
 
 use synod_error::{ErrorMessage, bail};
 
 /// The exit codes of mount(8) for a wrong call and for a failed mount.
 const USAGE: u8 = 1;
 const FAILURE: u8 = 32;
+/// Time within which the kernel has failed a request to a dead mount.
+const DEAD_TIMEOUT: Duration = Duration::from_secs(2);
 /// Options that concern mount(8) alone, or that hold for every mount.
 const IMPLIED: &[&str] = &[
     "defaults",
@@ -149,12 +153,20 @@ fn mount(call: &Call) -> io::Result<bool> {
 
 /// The source of the live FUSE mount at `directory`, [escaped](escape).
 pub(crate) fn mounted_source(directory: &Path) -> Option<String> {
-    // A mount whose process was killed stays in the table, and fails this request.
-    rustix::fs::statfs(directory).ok()?;
     let place = format!(" {} fuse", escape(directory.canonicalize().ok()?.to_str()?));
     let mounts = fs::read("/proc/self/mounts").ok()?;
     let mounts = String::from_utf8_lossy(&mounts);
-    mounts.lines().rev().find_map(|line| Some(line.split_once(&place)?.0.to_owned()))
+    let source = mounts.lines().rev().find_map(|line| Some(line.split_once(&place)?.0))?;
+    (!is_dead(directory)).then(|| source.to_owned())
+}
+
+/// Whether the process of a mount was killed. Such a mount stays in the table.
+fn is_dead(directory: &Path) -> bool {
+    // A hard mount does not answer while its cluster is down, so another thread asks.
+    let (sender, answer) = mpsc::channel();
+    let directory = directory.to_owned();
+    thread::spawn(move || sender.send(rustix::fs::statfs(&directory).err()).ok());
+    answer.recv_timeout(DEAD_TIMEOUT) == Ok(Some(rustix::io::Errno::NOTCONN))
 }
 
 /// Writes a field as the table of mounts does.

@@ -13,7 +13,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `mounted` | mounting, background tasks and unmounting |
+//! | `mounted`, `queue` | mounting, background tasks and unmounting; requests before the root is open |
 //! | `fuse`, `dispatch` | the table of the kernel's requests; running and answering them |
 //! | `mount`, `node` | the shared state; an inode that the kernel knows |
 //! | `tree`, `reserved`, `listing` | names; reserved directories; open directories |
@@ -39,6 +39,7 @@ mod mount;
 mod mounted;
 mod node;
 mod owners;
+mod queue;
 mod reserved;
 mod space;
 mod sqlite;

@@ -11,7 +11,6 @@ use std::{fmt, io};
 
 use fuser::{Config, MountOption, SessionACL};
 use nix::mount::{MntFlags, umount2};
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use synod_fs_client::inode::{Kind, Op};
 use synod_fs_client::{Client, Error, Layout, Path, Refusal, Session};
 use synod_io::sync::lock;
@@ -21,6 +20,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::dispatch::{Connected, Fuse};
 use crate::mount::{Mount, OpenFiles};
+use crate::queue;
 
 /// Time allowed for ending the session. After that, the session ends with its timeout.
 const END_TIMEOUT: Duration = Duration::from_secs(1);
@@ -194,8 +194,8 @@ async fn serve(
     let mount = match connected.get() {
         Some(mount) => mount,
         None => tokio::select! {
-            mount = keep_connecting(&client, &options) => connected.get_or_init(|| mount),
-            () = disconnection(session.as_fd()) => return,
+            mount = keep_connecting(&client, &options, session.as_fd()) => connected.get_or_init(|| mount),
+            () = queue::disconnection(session.as_fd()) => return,
         },
     };
 
@@ -209,25 +209,25 @@ async fn serve(
     tokio::join!(mount.clone().end_reservations(), mount.clone().write_back_by_age());
 }
 
-/// Waits until the kernel ends the connection, without reading its requests.
-async fn disconnection(device: BorrowedFd<'_>) {
-    // Without flags, `poll` reports only an error, which for this device means that end.
-    while poll(&mut [PollFd::new(device, PollFlags::empty())], PollTimeout::ZERO) != Ok(1) {
-        sleep(RETRY_PAUSE).await;
-    }
-}
-
 /// Retries after a refusal too, because giving up would uncover the disk below the mount point.
-async fn keep_connecting(client: &Client, options: &Options) -> Arc<Mount> {
+async fn keep_connecting(client: &Client, options: &Options, device: BorrowedFd<'_>) -> Arc<Mount> {
     let mut logged = None;
     loop {
-        let reason = match connect(client, options).await {
+        let error = match connect(client, options).await {
             Ok(mount) => return mount,
-            Err(error) => error.to_string(),
+            Err(error) => error,
         };
+        let reason = error.to_string();
         if logged.as_ref() != Some(&reason) {
-            tracing::error!("cannot open {}, so all calls wait: {reason}", options.root);
+            tracing::error!("cannot open {}: {reason}", options.root);
             logged = Some(reason);
+        }
+
+        // Only an outage ends by itself. With a wrong path or login, the calls would wait for ever.
+        if !matches!(error, Error::Unavailable(_) | Error::Unknown(_))
+            && let Err(error) = queue::fail_requests(device)
+        {
+            tracing::warn!(%error, "the waiting calls cannot be answered");
         }
         sleep(RETRY_PAUSE).await;
     }

@@ -10,7 +10,7 @@ use rustix::io::Errno;
 
 use super::failures::start_writer;
 use super::{Mount, errno, list, runs_here};
-use crate::cluster::run;
+use crate::cluster::{run, until};
 use crate::fs::{noise, start};
 use crate::secure::Secure;
 
@@ -126,11 +126,18 @@ async fn a_hard_mount_covers_its_directory_before_the_cluster_is_up() {
     let (mut cluster, _) = start(1, "").await;
     cluster.kill_all();
     let mount = Mount::start(&cluster, "a", &["--hard"]);
+    let mistyped = Mount::start(&cluster, "b", &["--hard", "--root", "/late"]);
+    let second = cluster.synod(&["fs", "mount", "a", "--hard"]);
+    assert!(second.err.contains("mounted already"), "{second:?}");
     let mut writer = Command::new("mkdir").arg(mount.path("early")).spawn().unwrap();
 
     cluster.run_all();
     assert!(writer.wait().unwrap().success());
     assert_eq!(list(&mount.dir), ["early"]);
+
+    assert_eq!(errno(fs::write(mistyped.path("f"), "")), Some(Errno::IO));
+    fs::create_dir(mount.path("late")).unwrap();
+    until("the root is opened", async || fs::write(mistyped.path("f"), "").ok()).await;
 }
 
 #[tokio::test]
