@@ -123,7 +123,11 @@ fn after_name(bytes: &[u8], mut offset: usize) -> Option<usize> {
 
 /// The only question of a query, or the code with which the query is refused.
 pub(super) fn question<'q, 'a>(query: &'q Packet<'a>) -> Result<&'q Question<'a>, RCODE> {
+    // The parser has taken the first OPT record out. A second is an error (RFC 6891, 6.1.1).
+    let has_second_opt =
+        query.additional_records.iter().any(|record| record.rdata.type_code() == TYPE::OPT);
     match &query.questions[..] {
+        _ if has_second_opt => Err(RCODE::FormatError),
         _ if query.opt().is_some_and(|opt| opt.version > 0) => Err(RCODE::BADVERS),
         _ if query.opcode() != OPCODE::StandardQuery => Err(RCODE::NotImplemented),
         [question] if question.qclass == QCLASS::CLASS(CLASS::IN) => Ok(question),
@@ -256,6 +260,14 @@ mod tests {
         let mut response = begin_response(&query);
         *response.rcode_mut() = question(&query).unwrap_err();
         assert_eq!(encode(response, 512).unwrap(), message(0x80, [1, 0, 0, 0]));
+    }
+
+    #[test]
+    fn a_second_opt_record_is_a_format_error() {
+        let header = [0, 7, 0, 0, 0, 1, 0, 0, 0, 0, 0, 2];
+        let opt = b"\0\0\x29\x04\xd0\0\0\0\0\0\0";
+        let mut bytes = [&header[..], b"\x03web\0\0\x01\0\x01", opt, opt].concat();
+        assert_eq!(question(&parse_query(&mut bytes).unwrap()).unwrap_err(), RCODE::FormatError);
     }
 
     #[test]
