@@ -29,6 +29,8 @@ pub(crate) use ports::{AFTER_ANOTHER, START_RESTING};
 
 /// Interval between pings to the master.
 pub const PING_MS: u64 = 1_000;
+/// Number of unanswered registrations in a row after which an agent takes its session for outdated.
+const MAX_UNANSWERED: u64 = 16;
 /// Time without a message from the master after which the agent reconnects.
 const SILENCE_MS: u64 = 8_000;
 
@@ -106,6 +108,8 @@ pub struct Agent<R = Sound> {
     /// The end of the rest of each freed port, from the first tick of that rest.
     rest_ends_ms: BTreeMap<u32, u64>,
     connections: u64,
+    /// Number of registrations since the last message from a master.
+    unanswered: u64,
     /// Time of the last message from the master; `None` without a link.
     last_received_ms: Option<u64>,
     ping_ms: u64,
@@ -135,6 +139,7 @@ impl<R: Rules> Agent<R> {
             runs: BTreeMap::new(),
             rest_ends_ms: BTreeMap::new(),
             connections: 0,
+            unanswered: 0,
             last_received_ms: None,
             ping_ms: now_ms,
             trouble: None,
@@ -266,6 +271,13 @@ impl<R: Rules> Agent<R> {
     }
 
     fn register(&mut self) {
+        // The master ignores a session below the highest that it knows. That one may be of a copy
+        // that has run meanwhile, or from before this machine was reset to a snapshot.
+        if self.unanswered >= MAX_UNANSWERED {
+            self.record(Change::Started);
+        }
+        self.unanswered += 1;
+
         self.connections += 1;
         self.last_received_ms = Some(self.now_ms);
         let reports: Vec<_> = self.state.tasks.values().map(TaskState::report).collect();
@@ -292,6 +304,7 @@ impl<R: Rules> Agent<R> {
 
     fn receive(&mut self, message: ToAgent) {
         self.last_received_ms = Some(self.now_ms);
+        self.unanswered = 0;
         match message {
             ToAgent::Registered { cluster } if self.state.cluster.is_none() => {
                 self.record(Change::Admitted(cluster));

@@ -57,6 +57,18 @@ fn an_agent_moves_to_another_machine_while_its_old_link_is_half_open() {
 }
 
 #[test]
+fn the_original_returns_after_a_copy_that_was_started_more_often() {
+    let (mut sim, copy) = with_copy();
+    sim.kill_agent(0);
+    keep_registering(&mut sim, &Registration { session: (6, 1), ..copy.clone() }, 4);
+    assert_eq!(host(&mut sim, &copy), "copy");
+
+    sim.start_agent(0);
+    sim.pass(30_000);
+    assert_eq!(host(&mut sim, &copy), "m0");
+}
+
+#[test]
 fn delayed_registrations_are_no_copy() {
     let mut sim = Simulation::new(&[resources(4, 4_000)]);
     let delayed = sim.registration(0);
