@@ -69,13 +69,19 @@ pub(crate) async fn choose_user(master: &AtMaster, access: &Access, app: &mut Va
     // A one-off task shares the user of the app in its label. The caller checks the right to that app.
     let mut labels = app["task"]["labels"]["labels"].as_array().into_iter().flatten();
     let shared = labels.find(|label| label["key"] == APP_LABEL).map(|label| &label["value"]);
-    let name: AppName = shared.unwrap_or(&app["name"]).as_str().unwrap_or_default().into();
+    let shared = shared.and_then(Value::as_str).map(AppName::from);
+    let name: AppName = app["name"].as_str().unwrap_or_default().into();
+    let request = app["request"].as_u64();
 
     // Invalid settings are refused when the app is read.
     let task = AppTask::read(Field("task", &app["task"])).unwrap_or_default();
     let access = access.clone();
     let choose = move |cluster: &Cluster| {
-        let current = cluster.registry.apps.get(&name).map(|app| user_of(&app.spec));
+        // A repeated request must get the same uid, or it would count as another and run twice.
+        let apps = &cluster.registry.apps;
+        let repeated = apps.get(&name).filter(|app| Some(app.spec.request) == request);
+        let source = repeated.or_else(|| apps.get(shared.as_ref().unwrap_or(&name)));
+        let current = source.map(|app| user_of(&app.spec));
         let case = Case {
             named: &named,
             current: current.as_deref(),

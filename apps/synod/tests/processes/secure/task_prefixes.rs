@@ -53,6 +53,15 @@ async fn a_prefix_covers_its_apps_and_secrets_need_the_right_to_read_them() {
     let log = format!("GET /tasks/log?agent={agent}&container={container}");
     assert_eq!(secure.http(&secure.user("nobody"), &log, "").await.0, 404);
 
+    // A client repeats a one-off command whose response was lost. Its app was never applied.
+    let one_off = r#"{"name": "team-once", "request": 7, "resources": {"cpus": 0.1},
+        "attributes": {"rack": "none"}, "task": {"command": {"value": "true", "user": "@app"},
+        "labels": {"labels": [{"key": "synod.app", "value": "team-new"}]}}}"#;
+    for _ in 0..2 {
+        let (code, answer) = secure.http(&secure.user("nobody"), "POST /tasks/run", one_off).await;
+        assert_eq!(code, 200, "{answer}");
+    }
+
     // The right to enter a task does not reveal a secret that the caller could not read.
     secure.done("roles grant team admin tasks team-");
     assert!(narrow("exec team-admin -- true").err.contains("lacks read on kv"));
