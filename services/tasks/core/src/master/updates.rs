@@ -22,6 +22,17 @@ use crate::{
 const MAX_FAILURES: u32 = 3;
 /// Number of consecutive failures that fail an update if the last one is a missed deadline.
 const MAX_OVERDUE: u32 = 2;
+/// After a complete update, crashes within this time count as one. [`MAX_FAILURES`] of them then
+/// span 90 s, which is longer than the cluster's services need to recover from a power cut.
+const INCIDENT_MS: u64 = 45_000;
+
+/// The separate times at which a version has crashed since its update was complete.
+#[derive(Clone, Copy, Default, Debug)]
+pub(super) struct Incidents {
+    count: u32,
+    /// The time until which crashes belong to the latest incident.
+    until_ms: u64,
+}
 
 impl<R: Rules> Master<R> {
     pub(super) fn apply(
@@ -118,6 +129,7 @@ impl<R: Rules> Master<R> {
         let name = spec.name.clone();
         let is_new_version = self.cluster.registry.apps[&name].version() != deployment.version;
         self.record(Change::Define(spec, Arc::new(deployment)));
+        self.incidents.remove(&name);
         if is_new_version {
             // Penalties apply only to the version that failed.
             self.cluster.penalties.remove(&name);
@@ -158,9 +170,7 @@ impl<R: Rules> Master<R> {
             let (state, setback) = (RolloutState::Failed, Some(setback));
             return self.define(app.spec.clone(), Deployment { state, setback, ..deployment });
         };
-        // The failed version is not kept.
-        let mut versions = app.kept_versions();
-        versions.retain(|kept| kept.definition.version != fallback.version);
+        let versions = app.kept_after_rollback(fallback.version);
         self.return_to(name, fallback, setback);
         self.keep_versions(name, versions);
     }
@@ -190,10 +200,22 @@ impl<R: Rules> Master<R> {
         let app = &self.cluster.registry.apps[name];
         let slot = &app.slots[&instance];
         let Some(end) = slot.end.as_ref().filter(|end| app.is_on_trial(end.at_ms)) else { return };
-        // Some workers exit with 0 after a number of jobs. That fails no complete update.
-        if app.is_in(RolloutState::Done) && !end.is_crash() {
-            return;
+        if app.is_in(RolloutState::Done) {
+            // Some workers exit with 0 after a number of jobs. That fails no complete update.
+            if !end.is_crash() {
+                return;
+            }
+            // A good version also crashes many times in a row while its database is away.
+            let incidents = self.incidents.entry(name.clone()).or_default();
+            if end.at_ms >= incidents.until_ms {
+                incidents.count += 1;
+                incidents.until_ms = end.at_ms + INCIDENT_MS;
+            }
+            if incidents.count < MAX_FAILURES {
+                return;
+            }
         }
+
         let (task, failures) = (slot.task.key.1.clone(), app.failures_after(slot, end));
         let why = end.message.as_deref().unwrap_or("no reason was given");
         let is_overdue = end.reason.as_deref() == Some(OVERDUE);
