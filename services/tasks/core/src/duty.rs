@@ -109,16 +109,8 @@ impl<R> Replicated<R> {
     /// Agents and frameworks belong to the old cluster. Apps are kept without instances: a restore, which may be a trial on
     /// any machine, must start no program. Each app remembers its [former count](App::former_instances).
     pub fn resume_beyond(&mut self, launches: u64) {
-        let Registry {
-            weights,
-            quotas,
-            mut apps,
-            launches: before,
-            is_extended,
-            has_extras,
-            left_volumes,
-            ..
-        } = (*self.registry).clone();
+        let Registry { weights, quotas, mut apps, launches: before, left_volumes, .. } =
+            (*self.registry).clone();
         for app in apps.values_mut() {
             let deployment = app.deployment.clone();
             // Volumes are not in backups. Their instances wait for them, rather than start empty.
@@ -138,8 +130,9 @@ impl<R> Replicated<R> {
             quotas,
             apps,
             launches,
-            is_extended,
-            has_extras,
+            // In a snapshot, the former counts follow these parts, which an old backup lacks.
+            is_extended: true,
+            has_extras: true,
             left_volumes,
             ..empty
         });

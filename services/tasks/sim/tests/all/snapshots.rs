@@ -35,6 +35,12 @@ fn restored_apps_remember_their_counts_also_in_a_further_backup() {
 
     let mut state = Replicated::default();
     sim.commands().iter().for_each(|command| state.apply(Index::ZERO, command));
+
+    // The backup is of the first release, whose snapshot has none of the later parts.
+    let (_, epoch, mark, registry) = state.freeze();
+    let mut backup = Vec::new();
+    synod_codec::encode(&(epoch, mark, registry), &mut backup);
+    state = state.restore([backup.into()].into_iter()).unwrap();
     for _ in 0..2 {
         state.resume_beyond(0);
         state = state.restore(<Replicated>::chunks(&state.freeze())).unwrap();
