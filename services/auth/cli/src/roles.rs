@@ -42,8 +42,8 @@ struct Right {
     kinds: Kinds,
     /// kv, queue, store, fs, cache, redis, zookeeper, tasks, jobs, cluster (members, metrics, doctor), auth (users and roles), backup, or '*' for all
     service: String,
-    /// Limit the permission to names with this prefix: keys of kv, KEYSPACE/KEY of the store, a directory of fs,
-    /// apps of tasks, and `builtin`, `programs` or `users/NAME/` of jobs
+    /// Limit the permission to names with this prefix: keys of kv or redis, KEYSPACE/KEY of the store, a directory of fs
+    /// (/buckets/NAME/ for S3), apps of tasks, and `builtin`, `programs` or `users/NAME/` of jobs
     prefix: Option<String>,
 }
 
