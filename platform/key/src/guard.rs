@@ -52,7 +52,7 @@ pub struct Guard {
     keys: Option<(KeyFile, Keys)>,
     is_silent: bool,
     started_at: Instant,
-    started_us: u64,
+    pub(crate) started_us: u64,
     reloaded_at: Option<Instant>,
     swept_at: Option<Instant>,
     outgoing: HashMap<SocketAddr, Outgoing>,
@@ -334,8 +334,12 @@ impl Guard {
             self.mismatches.record(source, Cause::Clock, now);
             return None;
         }
-        // An earlier run of this receiver may have accepted an older beacon.
-        (sent_us >= self.started_us).then_some(header.counter)
+
+        // An earlier run of this receiver may have accepted an older beacon. If the clock was ahead at
+        // the start and has been corrected, the time since the start gives the earlier date.
+        let running_us = self.started_at.elapsed().as_micros() as u64;
+        let started_us = self.started_us.min(clock::now_us().saturating_sub(running_us));
+        (sent_us >= started_us).then_some(header.counter)
     }
 
     /// Accepts a session from `first_counter` on, and delivers the datagrams that waited for it.

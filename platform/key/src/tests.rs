@@ -191,6 +191,25 @@ fn a_silent_receiver_needs_a_beacon_from_after_its_start() {
 }
 
 #[test]
+fn a_silent_receiver_that_started_a_day_ahead_accepts_beacons_after_the_correction() {
+    let (_folder, key) = new_key();
+    let (mut sender, _, now) = pair(&key);
+    let mut receiver = Peer { guard: Guard::new(Some(key), "test").silent(), ..Peer::new(2, None) };
+    receiver.guard.started_us += 86_400_000_000;
+    let to = receiver.address;
+
+    // Beacons repeat, and one that is sent at the very start may be refused.
+    while receiver.delivered.is_empty() && now.elapsed() < Duration::from_secs(10) {
+        let at = Instant::now();
+        for datagram in sender.guard.beacon(to, at).into_iter().chain([sender.seal(to, "data", at)])
+        {
+            receiver.receive(sender.address, &datagram, at);
+        }
+    }
+    assert_eq!(receiver.delivered, ["data"]);
+}
+
+#[test]
 fn both_sides_learn_of_a_wrong_or_missing_key() {
     let (_folder, key) = new_key();
     let (_other_folder, other) = new_key();
