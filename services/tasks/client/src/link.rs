@@ -212,9 +212,9 @@ impl Writer {
         match is_current {
             true => frame::write(TABLE_KIND, 0, &mut self.1, |out| encode(table, out)),
             false => {
-                frame::write(PLAIN_TABLE_KIND, 0, &mut self.1, |out| encode(&to_plain(table), out))
+                frame::write(PLAIN_TABLE_KIND, 0, &mut self.1, |out| encode(&to_plain(table), out));
             }
-        };
+        }
     }
 
     /// Sends the buffered messages.
