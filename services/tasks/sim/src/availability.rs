@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use synod_consensus::{Index, StateMachine};
 use synod_engine::Violation;
 use synod_tasks_core::{
-    App, AppName, BUILT_IN, Cluster, Registry, Replicated, Slot, Source, Standing, TaskKey,
+    Admission, App, AppName, BUILT_IN, Cluster, Registry, Replicated, Slot, Source, Standing,
+    TaskKey,
 };
 
 use crate::Machine;
@@ -20,6 +21,8 @@ pub(crate) const UNLISTED_FIRST: &str = "a task leaves the address list before i
 const LISTED_WHEN_HEALTHY: &str = "a task enters the address list only when it is healthy";
 /// The master and the checker round times to milliseconds separately.
 const ROUNDING_MS: u64 = 2;
+/// The documented default of `replace_after`.
+const REPLACE_AFTER_MS: u64 = 30_000;
 
 #[derive(Default)]
 pub(crate) struct Availability {
@@ -108,11 +111,23 @@ impl Availability {
             self.serving.insert(instance, app.tasks_of(number).filter(is_ready).cloned().collect());
             return false;
         }
+
+        // A task on a silent machine is given up after a time, by the clock of the master. The
+        // instance's latest change has that clock's reading.
+        let latest = app.slots.get(&number);
+        let changed_ms =
+            latest.map(|slot| slot.end.as_ref().map_or(slot.since_ms, |end| end.at_ms));
+        let replace_after_ms = app.options().replace_after_ms.unwrap_or(REPLACE_AFTER_MS);
+        let is_lost = |agent: &Admission| match agent.standing {
+            Standing::Admitted => false,
+            Standing::Unreachable => changed_ms >= Some(agent.since_ms + replace_after_ms),
+            Standing::Gone => true,
+        };
         let is_injured = |slot: &Slot| {
             let agent = self.registry().agents.get(&slot.agent);
             !running.contains(&slot.task.key)
                 || self.have_failed.contains(&slot.task.key)
-                || agent.is_none_or(|agent| agent.standing == Standing::Gone)
+                || agent.is_none_or(|agent| is_lost(agent))
         };
         !before.iter().all(is_injured) && self.down.insert(instance)
     }
