@@ -59,6 +59,7 @@ const OTHER_VARIABLES: &[&str] = &[
     "LOCK_REVISION",
     "LOG",
     "LOG_FORMAT",
+    "MASTER_HOSTS",
     "NODE",
     "PASSWORD",
     "PAXOS",
