@@ -6,7 +6,7 @@ import pathlib
 import random
 
 from hosts import NODES, OPERATOR, Hosts, address, expect
-from systems import until
+from nspawn import until
 
 # With as many instances as hosts, survivors have tasks too.
 INSTANCES = 5

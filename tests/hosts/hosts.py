@@ -12,7 +12,7 @@ from typing import Any
 
 from cluster import ROOT, target
 from lan import Lan, ip
-from systems import System, isolate, until
+from nspawn import System, isolate, until
 
 # A host is named by the last byte of its address. The operator is in the firewall's set of clients.
 NODES = (1, 2, 3, 4, 5)
