@@ -6,6 +6,7 @@
 #![allow(clippy::result_large_err, reason = "the error is the response, and is moved once")]
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Extension;
 use axum::http::header::CACHE_CONTROL;
@@ -29,6 +30,8 @@ use crate::request::{Answer, AtMaster, bad};
 
 /// The attribute with the name in the certificate of an agent that has joined with a token.
 const HOLDER_ATTRIBUTE: &str = "synod.certificate";
+/// Time for which a request waits for the feature level that it needs.
+const LEVEL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The name of the caller, if it is an agent that has joined with a token.
 pub(crate) fn joined_agent(caller: &Caller) -> Option<Text> {
@@ -61,6 +64,14 @@ impl Front {
         Masters::new(Vec::from_iter(self.address(self.me)))
     }
 
+    /// Whether the cluster has this feature level. The service learns of the level a moment after its
+    /// node's start or the last upgrade, so a refusal waits for that.
+    pub(crate) async fn reaches_level(&self, level: FeatureLevel) -> bool {
+        let mut cluster = self.cluster.subscribe();
+        let reached = async { cluster.wait_for(|cluster| cluster.level >= level).await.is_ok() };
+        tokio::time::timeout(LEVEL_TIMEOUT, reached).await.unwrap_or(false)
+    }
+
     /// Refuses an identity that this cluster cannot give to a task.
     pub(crate) async fn check_identity(&self, user: &str) -> Answer<()> {
         // Beside plain connections, a task could pass for the agent's user by sending no login.
@@ -70,7 +81,7 @@ impl Front {
         let Some(security) = security else {
             return Err(bad("an identity needs a secure cluster, without accept_plain"));
         };
-        if self.cluster.borrow().level < FeatureLevel::APPS {
+        if !self.reaches_level(FeatureLevel::APPS).await {
             return Err(bad("an identity needs this release on all nodes; finish the upgrade"));
         }
         if user == ROOT {
