@@ -78,6 +78,8 @@ async fn sentinels_follow_a_handover_and_a_partition() {
     listener.expect(&[("SUBSCRIBE +switch-master", "*3 $9 subscribe $14 +switch-master :1")]).await;
     until_reply(&mut sentinels[first % 3], "SENTINEL FAILOVER jobs", |reply| reply == "+OK").await;
     let second = next_master(&mut listener, &addresses[first - 1]).await;
+    // The first leader may win again. Its sentinel reports that only if it has seen the second.
+    until_reply(&mut sentinels[first - 1], ask, |reply| reply == as_reply(&second)).await;
     let second = 1 + addresses.iter().position(|address| *address == second).unwrap();
 
     // The others name a new leader. The old one names none, and calls itself no master.
