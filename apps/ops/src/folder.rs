@@ -129,7 +129,7 @@ pub(crate) struct Backup {
 }
 
 impl Backup {
-    /// Greater for a backup that was written later, whatever the clocks said. Pack ids only grow, and
+    /// Greater for a backup that was written later, even under a wrong clock. Pack ids only grow, and
     /// each backup stores at least its manifest in a new pack.
     pub(crate) fn rank(&self) -> (Option<u64>, u64) {
         (self.needs.keys().next_back().copied(), self.summary.taken_ms)

@@ -24,7 +24,7 @@ pub(super) async fn probe(target: &Target, survey: &Survey) -> Vec<Unreachable> 
     // A node that refuses this route also refuses `/machine`, which is reported. 0.1.5 lacks the route.
     let ports = join_all(lists).await.into_iter().flatten().flatten().collect();
 
-    // Only a cluster's file says that all ports have this command's TLS. Under etcd's flags they need not.
+    // Only a cluster's file guarantees that all ports have this command's TLS. Under etcd's flags they need not.
     let connector =
         if target.cluster.is_some() { Connector::current() } else { Connector::default() };
     connector.scope(probe_ports(ports)).await

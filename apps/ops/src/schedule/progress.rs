@@ -55,7 +55,7 @@ impl Progress {
             let age_ms = wall_ms.checked_sub(backup.summary.taken_ms);
             let is_added = newest_pack.is_some_and(|newest| backup.rank().0 > newest);
             let age_ms = match age_ms {
-                // This backup has appeared since the last reading, whatever its writer's clock said.
+                // This backup has appeared since the last reading, even if its date is older.
                 _ if is_added => age_ms.unwrap_or(0).min(now_ms - self.read_ms),
                 Some(age_ms) => age_ms,
                 // A date far in the future must not postpone the next backup at every start.

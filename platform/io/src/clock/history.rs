@@ -2,7 +2,7 @@
 //!
 //! The difference between the clock and a stamp is too large if the clock has stepped forward since
 //! the stamp was made. A process therefore remembers each period between two steps, and continues
-//! its time on the monotonic clock. A stamp is as young as any period that may have made it says.
+//! its time on the monotonic clock. A stamp gets its lowest age in the periods that may have made it.
 
 use std::sync::Mutex;
 

@@ -107,7 +107,7 @@ enum Action {
     },
     /// Remove a user, with password and tokens
     ///
-    /// The user's jobs and frameworks end. If the user owns running apps, a flag must say what becomes of them.
+    /// The user's jobs and frameworks end. If the user owns running apps, give --keep-apps or --stop-apps.
     Remove {
         user: String,
         /// Become the owner of the user's apps, which keep running

@@ -20,7 +20,7 @@ const NAME: &str = "@apps";
 /// Number of leading bytes of an access key that decide its id. The others are its secret.
 const ID_END: usize = 14;
 
-/// A new key for the user's apps. Its id follows from the user, which tells it from other keys.
+/// A new key for the user's apps. Its id follows from the user, which distinguishes it from other keys.
 /// Returns `None` for root and for an unknown user.
 fn new_key(rights: &Rights, user: &str) -> Option<AccessKey> {
     let own_key = rights.standing(user, &Proof::Certificate)?.key?;

@@ -102,7 +102,7 @@ impl Keeper {
         }
     }
 
-    /// Calls a machine back at the address that the cluster is about to publish. `is_known` says that
+    /// Calls a machine back at the address that the cluster is about to publish. `is_known` means that
     /// the cluster has this address of the machine already, whose process may hold the ports.
     async fn prove(&self, join: &Join, address: &str, is_known: bool) -> Result<(), Refusal> {
         if join.ports.is_empty() && !is_known {

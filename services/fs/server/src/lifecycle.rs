@@ -353,7 +353,7 @@ fn add_duplicates(health: &mut Health, reports: &Reports) {
                 "a copy of disk {} was refused in the last 10 minutes; it claimed the address {address}",
                 disk.0
             ),
-            "delete the copied directory, and join its machine anew",
+            "delete the copied directory, and join its machine again",
         )
     }));
 }

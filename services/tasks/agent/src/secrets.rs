@@ -35,7 +35,7 @@ pub(crate) struct Revealed {
     pub(crate) value: Vec<u8>,
 }
 
-/// All that a task gets, and that must reach no disk or log.
+/// A task's secrets and login, which must reach no disk or log.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Confidential {
     pub(crate) secrets: Vec<Revealed>,

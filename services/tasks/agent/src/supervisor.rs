@@ -109,7 +109,7 @@ impl Ending {
     pub const DUPLICATE_CODE: i32 = 3;
     /// The message for [`Self::Duplicate`].
     pub const DUPLICATE_MESSAGE: &str = "another process runs as this agent, because its directory \
-        was copied; delete the copy, and join its machine anew";
+        was copied; delete the copy, and join its machine again";
 }
 
 /// The reason why an agent does not run. Clones share it.

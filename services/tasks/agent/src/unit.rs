@@ -5,7 +5,7 @@
 //!  (`delegate`)                      placement, faults    (`serve`: a supervisor, as root)
 //! ```
 //!
-//! The socket's existence tells the node to run no agent itself. The agent outlasts a restart of
+//! While the socket exists, the node runs no agent itself. The agent outlasts a restart of
 //! its node, so its fixed ports stay open.
 //!
 //! The node's user holds the cluster's key, and so decides which tasks run. It must not gain root

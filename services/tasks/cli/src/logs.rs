@@ -175,7 +175,7 @@ pub(crate) async fn copy(master: &mut Master, args: &Logs, json: bool) -> Result
     }
 }
 
-/// One log of a task, during one poll.
+/// A task's stdout or stderr, during one poll.
 struct Log<'a> {
     master: &'a mut Master,
     task: &'a Value,

@@ -369,7 +369,7 @@ impl Cluster {
                 self.registry.apps.keys().find(|app| app.eq_ignore_ascii_case(name))
         {
             return Err(Refusal::Conflict(format!(
-                "DNS cannot tell {name} from the app {other}; choose another name, or delete {other}"
+                "{name} and the app {other} have one name in DNS; choose another name, or delete {other}"
             )));
         }
         self.check_instances(name, spec.instances)?;

@@ -111,7 +111,7 @@ impl Cluster {
         let problem = Problem::warning(
             "agents_duplicated",
             "copies of running agents were refused in the last 10 minutes",
-            "delete the copied directories, and join their machines anew",
+            "delete the copied directories, and join their machines again",
         );
         affecting(problem, copied.map(|(id, _)| self.agent_name(id)).collect())
     }

@@ -12,7 +12,7 @@ use crate::{AgentInfo, AppSpec};
 
 /// The name by which a definition asks for a user of the app's own.
 pub const REQUEST: &str = "@app";
-/// The entry of [`AgentInfo::isolation`] by which an agent says that it can run such apps.
+/// The entry of [`AgentInfo::isolation`] by which an agent reports that it can run such apps.
 pub const ISOLATION: &str = "app users";
 
 /// The uids of apps. They lie above those of accounts, of containers and of jobs, and below 2^31.

@@ -339,7 +339,7 @@ impl Registry {
         }
     }
 
-    /// One part of each app's extras, unless it has its default value.
+    /// Extracts a field from each app's extras, and leaves out default values.
     pub(crate) fn parts<T: Default + PartialEq>(
         &self,
         part: fn(&Extras) -> T,

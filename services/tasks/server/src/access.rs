@@ -140,7 +140,7 @@ impl Access {
         }
     }
 
-    /// Requires the right to act as a task's identity. Whoever administers users can take any.
+    /// Requires the right to act as a task's identity. An administrator of users can take any.
     pub(crate) fn require_identity(&self, task: &AppTask) -> Answer<()> {
         let Some(user) = task.identity.as_deref().filter(|user| !self.may_act_as(user)) else {
             return Ok(());

@@ -137,7 +137,7 @@ fn routes(front: Arc<Front>) -> JsonService<Replicated> {
         JsonService::new("tasks", front.group.clone(), ()).shows(shows).running_programs();
     let service =
         access::BY_NAME.iter().fold(service, |service, path| service.needs(path, Needs::User));
-    // These check their callers themselves, and must see which agent calls.
+    // The handlers of these routes check their callers, and must see which agent calls.
     let service = service.needs(SECRET_ROUTE, Needs::User).needs(LOGIN_ROUTE, Needs::User);
     let service =
         access::FOR_AGENTS.iter().fold(service, |service, path| service.for_workers(path));

@@ -173,7 +173,7 @@ async fn without_token(args: &JoinArgs, home: &Home, earlier: Option<Node>) -> R
     }
     let Some(moved) = address::moved(&args.machine, &node)? else { return Ok(node) };
 
-    // Nobody could call the only member back. As after `init`, the next `join` proves its address.
+    // The only member has no other member to call it back. As after `init`, the next `join` proves its address.
     if listed_members(home) != [node.id] {
         return Err(address::needs_token());
     }

@@ -144,7 +144,7 @@ impl Port {
         let Ok(mut member) = timeout(HOLD, connect).await else { return self.report(why) };
         *lock(&self.last_failure) = None;
 
-        // These calls fail only if a peer has already disconnected. The task's client reports that,
+        // The calls below fail only if a peer has already disconnected. The task's client reports that,
         // and any later break, because the messages of all three protocols have a length.
         client.set_nodelay(true).ok();
         probe_when_idle(&SockRef::from(member.socket()), SILENCE).ok();

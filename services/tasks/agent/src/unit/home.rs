@@ -58,7 +58,7 @@ impl Home {
         }
         let chain = passage(&dir, user)?;
 
-        // If the folder cannot be made, opening it says why.
+        // If the folder cannot be made, opening it reports the cause.
         mkdirat(&parent, "agent", Mode::RWXU | Mode::XGRP | Mode::XOTH).ok();
         let folder = open_in(&parent, "agent", OFlags::DIRECTORY)?;
         // Any entry with the socket's name makes the node stop its agent. It may exist already.
@@ -107,7 +107,7 @@ fn passage(dir: &Path, user: &User) -> io::Result<Vec<CString>> {
     let is_of_user = |path: &&Path| path.metadata().is_ok_and(|own| own.uid() == user.uid);
     let covered = dir.ancestors().filter(is_of_user).last().unwrap_or(dir);
 
-    // Whoever can rename a folder above can put another in its place. In a folder such as /tmp,
+    // A user who can rename a parent folder can put another in its place. In a folder such as /tmp,
     // only the owner of an entry can.
     for (place, path) in covered.ancestors().enumerate().skip(1) {
         let own = path.metadata()?;

@@ -1,4 +1,4 @@
-//! Tells the restart of an agent from a second process with a copy of its directory.
+//! Distinguishes the restart of an agent from a second process with a copy of its directory.
 //!
 //! Both register under an id that may still have a link. The master closes the new link, and the
 //! process tries again. It is admitted once the old link has ended or fallen silent. If that link goes

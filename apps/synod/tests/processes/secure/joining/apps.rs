@@ -92,7 +92,7 @@ async fn an_identity_has_its_users_rights_and_outlasts_a_member() {
     assert_eq!(machines.done(1, "tasks exec shop -- bash probe"), PROBED);
     assert!(machines.done(1, "tasks logs shop").contains("_***@127.0.0.1:"));
 
-    // Whoever may change all apps still may not take this one's rights, or put other code beside it.
+    // A user who may change all apps still may not take this one's rights, or put other code beside it.
     machines.done(1, "roles grant deploy admin tasks");
     machines.done(1, "users add ann --role deploy");
     machines.connect(5, "ann");
