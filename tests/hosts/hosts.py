@@ -74,8 +74,10 @@ class Hosts(Lan):
         for host in hosts:
             system = self.systems[host]
             system.format_disk()
-            system.write("/root/.ssh/authorized_keys", (system.root / f"{SSH_KEY}.pub").read_text())
-            system.write("/root/.ssh/config", f"IdentityFile /{SSH_KEY}\nStrictHostKeyChecking accept-new\n")
+            ssh = self.home(host) / ".ssh"
+            ssh.mkdir(exist_ok=True)
+            shutil.copy(system.root / f"{SSH_KEY}.pub", ssh / "authorized_keys")
+            (ssh / "config").write_text(f"IdentityFile /{SSH_KEY}\nStrictHostKeyChecking accept-new\n")
             system.boot()
             self.run("dpkg --install /shared/synod.deb", host)
 
