@@ -5,8 +5,10 @@ use serde::{Deserialize, Serialize};
 /// A port that a service has opened for itself.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AnnouncedPort {
-    pub(crate) name: String,
-    pub(crate) address: String,
+    /// The service and the purpose of the port, such as `redis client`.
+    pub name: String,
+    /// The host and the port number.
+    pub address: String,
     pub(crate) only_for_clients: bool,
     /// Whether clients connect to the port. 0.1.5 sends neither this field nor the next.
     #[serde(default)]

@@ -16,6 +16,7 @@ use synod_auth_server::wire::{Access, Directory, key_id};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::print_json;
 use synod_cli::{note, outln};
+use synod_http::AnnouncedPort;
 use synod_io::clock;
 use synod_rights::{AccessKey, Command, Token};
 use synod_tls::address;
@@ -44,13 +45,7 @@ pub(super) struct CredentialsArgs {
 #[derive(Deserialize)]
 struct Listed {
     #[serde(default)]
-    ports: Vec<Port>,
-}
-
-#[derive(Deserialize)]
-struct Port {
-    name: String,
-    address: String,
+    ports: Vec<AnnouncedPort>,
 }
 
 /// The variables for one kind of client, with a line that says how to use them.

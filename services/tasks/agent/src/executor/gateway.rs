@@ -17,6 +17,7 @@ use std::time::Duration;
 use futures_util::future::select_ok;
 use serde::{Deserialize, Serialize};
 use socket2::SockRef;
+use synod_http::AnnouncedPort;
 use synod_io::sync::lock;
 use synod_net::http::{Client, Request, Timeouts};
 use synod_net::tcp::{probe_when_idle, set_delivery_timeout};
@@ -63,12 +64,6 @@ pub(crate) struct Identity {
 struct Member {
     #[serde(default)]
     ports: Vec<AnnouncedPort>,
-}
-
-#[derive(Deserialize)]
-struct AnnouncedPort {
-    name: String,
-    address: String,
 }
 
 /// Opens the ports, and returns the task's variables. Failures to reach a member go to the `log`.
