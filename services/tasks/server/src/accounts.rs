@@ -76,6 +76,8 @@ pub(crate) async fn choose_user(master: &AtMaster, access: &Access, app: &mut Va
     // Invalid settings are refused when the app is read.
     let task = AppTask::read(Field("task", &app["task"])).unwrap_or_default();
     let access = access.clone();
+    // The check reads the disk, so it stays off the master's thread.
+    let isolates = isolation::is_required();
     let choose = move |cluster: &Cluster| {
         // A repeated request must get the same uid, or it would count as another and run twice.
         let apps = &cluster.registry.apps;
@@ -86,7 +88,7 @@ pub(crate) async fn choose_user(master: &AtMaster, access: &Access, app: &mut Va
             named: &named,
             current: current.as_deref(),
             confined: access.confined_user(),
-            isolates: isolation::is_required(),
+            isolates,
         };
         match case.user() {
             REQUEST => unused_user(cluster),
