@@ -9,7 +9,7 @@ mod history;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-pub use history::{History, stamp_ms};
+pub use history::{History, StepFile, stamp_ms};
 
 /// The end of the year 9999, the last time that RFC 3339 can express.
 const LATEST: Duration = Duration::new(253_402_300_799, 999_999_999);

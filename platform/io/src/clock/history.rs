@@ -4,10 +4,13 @@
 //! the stamp was made. A process therefore remembers each period between two steps, and continues
 //! its time on the monotonic clock. A stamp gets its lowest age in the periods that may have made it.
 
-use std::sync::Mutex;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, OnceLock};
+use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
+use crate::file::write_durably;
 use crate::sync::lock;
 
 /// The smallest change of the clock that counts as a step.
@@ -19,6 +22,8 @@ const MAX_PERIODS: usize = 32;
 
 /// This process's history, and the [steady](super::steady_ms) time of its last reading.
 static OWN: Mutex<(History, u64)> = Mutex::new((History(Vec::new()), 0));
+/// The lags that earlier processes have left in the [`StepFile`].
+static EARLIER: OnceLock<Vec<Lag>> = OnceLock::new();
 
 /// A time in which the clock has not stepped. All values are in milliseconds since 1970.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -29,6 +34,16 @@ struct Period {
     last_ms: Option<u64>,
     /// The time that the clock would show without the later steps.
     now_ms: u64,
+}
+
+/// A range of stamps that a clock made while it was behind. The monotonic clock ends with a boot, so
+/// this form of a [`Period`] refers to the wall clock.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+struct Lag {
+    first_ms: u64,
+    /// `None` if the clock was still behind when the lag was saved.
+    last_ms: Option<u64>,
+    behind_ms: u64,
 }
 
 /// The periods of one or more clocks, as they were at one moment.
@@ -46,11 +61,39 @@ pub fn stamp_ms() -> u64 {
 }
 
 impl History {
-    /// The history of this process, from its first call of this function or of [`stamp_ms`].
+    /// The history of this process, from its first call of this function or of [`stamp_ms`], and of
+    /// the processes before it if they have a [`StepFile`].
     #[must_use]
     pub fn now() -> Self {
-        let _ = stamp_ms();
-        lock(&OWN).0.clone()
+        let now_ms = stamp_ms();
+        let mut history = lock(&OWN).0.clone();
+        history.add_lags(EARLIER.get().map_or(&[], Vec::as_slice), now_ms);
+        history
+    }
+
+    fn add_lags(&mut self, lags: &[Lag], now_ms: u64) {
+        self.0.extend(lags.iter().map(|&Lag { first_ms, last_ms, behind_ms }| Period {
+            first_ms,
+            last_ms,
+            now_ms: now_ms.saturating_sub(behind_ms),
+        }));
+    }
+
+    /// The periods in which the clock of a process was behind. Its first reading was `started_ms`.
+    fn lags(&self, started_ms: u64) -> Vec<Lag> {
+        let (Some(first), Some(current)) = (self.0.first(), self.0.last()) else {
+            return Vec::new();
+        };
+        let lag = |period: &Period| {
+            // A clock that is behind now may be corrected while no process runs.
+            let right_ms = if period == current { first.now_ms } else { current.now_ms };
+            Lag {
+                first_ms: if period == first { started_ms } else { period.first_ms },
+                last_ms: period.last_ms,
+                behind_ms: right_ms.saturating_sub(period.now_ms),
+            }
+        };
+        self.0.iter().map(lag).filter(|lag| lag.behind_ms >= STEP_MS).collect()
     }
 
     /// Adds the clock of another machine, which may have made some of the stamps.
@@ -105,6 +148,64 @@ impl History {
     }
 }
 
+/// Keeps the steps of the clock across restarts. The file exists only after a step.
+#[derive(Debug)]
+pub struct StepFile {
+    path: PathBuf,
+    started_ms: u64,
+    /// The first reading of the period in which the file was last written.
+    saved_period_ms: u64,
+}
+
+impl StepFile {
+    /// Adds the file's steps to this process's [`History`]. Call it once, before the first stamp.
+    ///
+    /// # Errors
+    /// If the file exists, but cannot be read.
+    pub fn open(path: PathBuf) -> io::Result<Self> {
+        let mut lags: Vec<Lag> = match fs::read(&path) {
+            Ok(bytes) => synod_codec::decode(&bytes).map_err(io::Error::other)?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            Err(error) => return Err(error),
+        };
+
+        // The previous process made no stamp after this moment. The file must record that too, or
+        // each further start would extend the range.
+        let started_ms = stamp_ms();
+        if let Some(open) = lags.last_mut().filter(|lag| lag.last_ms.is_none()) {
+            open.last_ms = Some(started_ms);
+            write_lags(&path, &lags)?;
+        }
+        EARLIER.get_or_init(|| lags);
+        Ok(Self { path, started_ms, saved_period_ms: 0 })
+    }
+
+    /// Reads the clock, and writes the file if it has stepped. Blocks in that case.
+    ///
+    /// # Errors
+    /// If the file cannot be written. The next call tries again.
+    pub fn update(&mut self) -> io::Result<()> {
+        let _ = stamp_ms();
+        let own = lock(&OWN).0.clone();
+        let period_ms = own.0.last().expect("a stamp begins a period").first_ms;
+        if period_ms == self.saved_period_ms {
+            return Ok(());
+        }
+
+        let mut lags = EARLIER.get().cloned().unwrap_or_default();
+        lags.extend(own.lags(self.started_ms));
+        write_lags(&self.path, &lags[lags.len().saturating_sub(MAX_PERIODS)..])?;
+        self.saved_period_ms = period_ms;
+        Ok(())
+    }
+}
+
+fn write_lags(path: &Path, lags: &[Lag]) -> io::Result<()> {
+    let mut bytes = Vec::new();
+    synod_codec::encode(&lags, &mut bytes);
+    write_durably(path, &bytes)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -152,6 +253,18 @@ mod tests {
         let mut clocks = history(&[365]);
         clocks.merge(history(&[0]));
         assert_eq!((clocks.age_ms(START - HOUR), clocks.settled_ms()), (HOUR, START));
+    }
+
+    #[test]
+    fn a_restart_keeps_the_age_of_stamps_from_a_clock_that_was_behind() {
+        // In the second case, the clock is corrected while no process runs.
+        for days in [[0, -1, 0], [0, -1, -1]] {
+            let mut restarted = History::default();
+            restarted.record(0, START + 3 * HOUR);
+            restarted.add_lags(&history(&days).lags(START), START + 3 * HOUR);
+            assert_eq!(restarted.age_ms(START + HOUR - DAY), 2 * HOUR, "{days:?}");
+        }
+        assert_eq!(history(&[0, 1, 0]).lags(START), [], "a step forward delays nothing later");
     }
 
     #[test]

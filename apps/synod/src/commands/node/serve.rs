@@ -17,6 +17,8 @@ use synod_cluster::{gate, notify};
 use synod_engine::NodeId;
 use synod_host::{Service, backup};
 use synod_http::{HttpServer, NodeAddresses};
+use synod_io::clock::StepFile;
+use synod_io::task::spawn_blocking;
 use synod_kv_server::{Feed, ReplyTo, Server, Watched};
 use synod_lifecycle::ClusterState;
 use synod_runtime::{AnyNode, DiskReserve, Handle, Reserved, StartError};
@@ -33,6 +35,9 @@ use super::{Ending, Overrides, UNDECLARED, damage, founding, stop};
 const GATE_TIMEOUT: Duration = Duration::from_millis(250);
 /// Time between two attempts to return free memory to the system.
 const PURGE_INTERVAL: Duration = Duration::from_secs(1);
+/// The file with the steps of the wall clock, and the time between two checks for a step.
+const STEP_FILE: &str = "clock-steps";
+const STEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The node's running groups.
 struct Groups {
@@ -71,6 +76,13 @@ pub(super) async fn serve(
         Err(error) => return damage::after_start(config, error),
     };
 
+    // Without its steps, the node would take some objects for older than they are, and delete them.
+    let path = config.dir.join(STEP_FILE);
+    let steps = StepFile::open(path.clone()).map_err(|error| {
+        let advice = "restore or remove the file; nothing was changed";
+        Failure::new(Exit::Data, format!("{}: {error}; {advice}", path.display()))
+    })?;
+
     // 2. Watch for the feature level, without which no service runs.
     pass_gate(config, &groups).await;
 
@@ -94,7 +106,7 @@ pub(super) async fn serve(
 
     // 6. Serve. Dropping a set of tasks aborts them.
     let Groups { node, store, cluster, .. } = groups;
-    let background = start_background_tasks(config, &servers);
+    let background = start_background_tasks(config, &servers, steps);
     let addable = if overrides.has_fixed_services { &[] } else { services };
     let mut accepting = JoinSet::new();
     let accept = async {
@@ -235,8 +247,25 @@ fn share_ports(
     PlainAccess::current().protect(UNDECLARED, false);
 }
 
-fn start_background_tasks(config: &Node, servers: &Servers) -> JoinSet<()> {
+async fn record_steps(mut steps: StepFile) {
+    let mut has_failed = false;
+    loop {
+        sleep(STEP_INTERVAL).await;
+        // The task fails only when the runtime stops.
+        let Ok(updated) = spawn_blocking(move || (steps.update(), steps)).await else { return };
+        let outcome;
+        (outcome, steps) = updated;
+        if let (Err(error), false) = (&outcome, has_failed) {
+            tracing::warn!(%error, "cannot record a step of the clock, and will keep trying");
+        }
+        has_failed = outcome.is_err();
+    }
+}
+
+fn start_background_tasks(config: &Node, servers: &Servers, steps: StepFile) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
+    tasks.spawn(record_steps(steps));
+
     let native = servers.native.clone();
     let version = config.limits.peer_version();
     tasks.spawn(async move { native.maintain_cluster(version).await });

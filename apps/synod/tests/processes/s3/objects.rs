@@ -161,10 +161,7 @@ async fn a_member_that_starts_with_its_clock_ahead_expires_nothing_early() {
 
     // Each deletion shows that the rules are being applied.
     for (prefix, left) in [("early", 2), ("late", 1)] {
-        let rules = [("young", 1_000), (prefix, 1)].map(|(prefix, days)| {
-            format!("<Rule><Prefix>{prefix}</Prefix><Status>Enabled</Status><Expiration><Days>{days}</Days></Expiration></Rule>")
-        });
-        let rules = format!("<LifecycleConfiguration>{}</LifecycleConfiguration>", rules.concat());
+        let rules = expiration_rules([("young", 1_000), (prefix, 1)]);
         s3.eventually(&format!("PUT /box?lifecycle= {rules}")).await;
         until("the old object is gone", async || {
             (elements(&s3.eventually("GET /box").await.body, "Key").len() <= left).then_some(())
@@ -173,6 +170,41 @@ async fn a_member_that_starts_with_its_clock_ahead_expires_nothing_early() {
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
     assert_eq!(elements(&s3.eventually("GET /box").await.body, "Key"), ["young"]);
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn an_object_from_a_clock_that_was_behind_keeps_its_age_after_a_restart() {
+    let (mut cluster, _) = start(1, "s3.lifecycle_day_ms = 2000").await;
+    cluster.kill(1);
+    let clock = ShiftedClock::new(&cluster.path(""), -86_400);
+    cluster.run_command(1, cluster.preloaded(&clock.library));
+    cluster.ready().await;
+    S3::at(&cluster.https[0]).await.eventually("PUT /box/young 1").await;
+
+    clock.set_ahead(0);
+    let steps = cluster.path("node1/clock-steps");
+    until("the step is recorded", async || steps.exists().then_some(())).await;
+    cluster.kill(1);
+    cluster.run_command(1, cluster.preloaded(&clock.library));
+    cluster.ready().await;
+
+    // The rules apply in order, so the deletion of the second object shows that the first was judged.
+    let s3 = S3::at(&cluster.https[0]).await;
+    s3.eventually("PUT /box/old 1").await;
+    let rules = expiration_rules([("young", 1_000), ("old", 1)]);
+    s3.eventually(&format!("PUT /box?lifecycle= {rules}")).await;
+    let keys = async || elements(&s3.eventually("GET /box").await.body, "Key").join(" ");
+    until("the old object is gone", async || (!keys().await.contains("old")).then_some(())).await;
+    assert_eq!(keys().await, "young");
+}
+
+/// The XML of rules that each have a prefix and a number of days.
+fn expiration_rules(rules: [(&str, u32); 2]) -> String {
+    let rules = rules.map(|(prefix, days)| {
+        format!("<Rule><Prefix>{prefix}</Prefix><Status>Enabled</Status><Expiration><Days>{days}</Days></Expiration></Rule>")
+    });
+    format!("<LifecycleConfiguration>{}</LifecycleConfiguration>", rules.concat())
 }
 
 #[tokio::test]
