@@ -181,7 +181,12 @@ impl Keeper {
 
     /// Makes a change. When it is done, this node has applied it.
     pub(crate) async fn propose(&self, command: &TrustCommand) -> Result<(), Refusal> {
-        self.write(command.encode(clock::now_s())).await
+        let now_s = match command {
+            // This command needs the time only to drop expired keys, which a correction cannot undo.
+            TrustCommand::Record(..) => clock::History::now().settled_ms() / 1_000,
+            _ => clock::now_s(),
+        };
+        self.write(command.encode(now_s)).await
     }
 
     /// Like [`propose`](Self::propose), for any encoded command.

@@ -34,3 +34,20 @@ async fn a_wrong_clock_spoils_no_authority_and_doctor_names_that_of_an_agent() {
     agent_clock.set_ahead(86_400);
     machines.wait_for(1, "doctor", " ahead)").await;
 }
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn a_certificate_that_is_issued_under_a_clock_ahead_ends_no_other() {
+    let mut machines = Machines::new();
+    let clock = ShiftedClock::new(machines.dir.path(), 0);
+    machines.variables.push(("LD_PRELOAD", &*clock.library.display().to_string().leak()));
+    machines.init("--services kv");
+    machines.done(1, "users add shop");
+    machines.done(1, "access credentials shop --valid 1h --out first");
+
+    clock.set_ahead(2 * 3_600);
+    machines.done(1, "access credentials shop --out second");
+    clock.set_ahead(0);
+    let holders = machines.holders(1);
+    assert_eq!(holders.iter().filter(|holder| holder.contains("shop")).count(), 2, "{holders:?}");
+}
