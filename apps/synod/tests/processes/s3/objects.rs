@@ -177,12 +177,13 @@ async fn a_member_that_starts_with_its_clock_ahead_expires_nothing_early() {
 async fn an_object_from_a_clock_that_was_behind_keeps_its_age_after_a_restart() {
     let (mut cluster, _) = start(1, "s3.lifecycle_day_ms = 2000").await;
     cluster.kill(1);
-    let clock = ShiftedClock::new(&cluster.path(""), -86_400);
+    let clock = ShiftedClock::new(&cluster.path(""), 0);
     cluster.run_command(1, cluster.preloaded(&clock.library));
     cluster.ready().await;
     S3::at(&cluster.https[0]).await.eventually("PUT /box/young 1").await;
 
-    clock.set_ahead(0);
+    // The correction stays below the 15 minutes at which S3 would refuse this test's signatures.
+    clock.set_ahead(840);
     let steps = cluster.path("node1/clock-steps");
     until("the step is recorded", async || steps.exists().then_some(())).await;
     cluster.kill(1);
@@ -192,7 +193,7 @@ async fn an_object_from_a_clock_that_was_behind_keeps_its_age_after_a_restart() 
     // The rules apply in order, so the deletion of the second object shows that the first was judged.
     let s3 = S3::at(&cluster.https[0]).await;
     s3.eventually("PUT /box/old 1").await;
-    let rules = expiration_rules([("young", 1_000), ("old", 1)]);
+    let rules = expiration_rules([("young", 400), ("old", 1)]);
     s3.eventually(&format!("PUT /box?lifecycle= {rules}")).await;
     let keys = async || elements(&s3.eventually("GET /box").await.body, "Key").join(" ");
     until("the old object is gone", async || (!keys().await.contains("old")).then_some(())).await;
