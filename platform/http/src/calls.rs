@@ -321,7 +321,7 @@ impl JsonRequest {
             );
             return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, what));
         };
-        match forward(caller, &address, &self.context.uri, self.body.clone()).await {
+        match forward(&self.context, caller, &address, self.body.clone()).await {
             Ok(answer) => Err(relay(&self.context.buffers, answer).await),
             Err(error) if error.outcome == synod_net::Outcome::Unknown => {
                 let what = format!("the connection to the leader was lost: {error}; {UNKNOWN}");

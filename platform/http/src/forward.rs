@@ -7,7 +7,7 @@ use axum::Extension;
 use axum::body::{Body, to_bytes};
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, LOCATION};
 use axum::http::uri::PathAndQuery;
-use axum::http::{Method, StatusCode, Uri};
+use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
@@ -18,14 +18,17 @@ use synod_tls::Connector;
 use tokio::time::timeout;
 
 use crate::admission::CONSOLE;
-use crate::{Caller, refuse};
+use crate::{Caller, RequestContext, refuse};
 
 /// Marks a forwarded request, which must not be forwarded again.
 pub(crate) const FORWARDED: HeaderName = HeaderName::from_static("synod-forwarded");
 
-/// The response needs no timeout here, because the original request has one. Connections are not
-/// reused, so that a request to a dead leader is known to be unsent and can be retried.
-const TIMEOUTS: Timeouts = Timeouts::new(Duration::from_secs(1), Duration::MAX);
+/// Time for which an idle connection to the leader is reused. If the leader's host has vanished, a
+/// request on a new connection is known to be unsent and can be retried, while one on an old
+/// connection has an unknown outcome. Only a steady load therefore shares connections.
+const MAX_IDLE: Duration = Duration::from_millis(50);
+/// The response needs no timeout here, because the original request has one.
+const TIMEOUTS: Timeouts = Timeouts::new(Duration::from_secs(1), Duration::MAX).keep_idle(MAX_IDLE);
 
 /// Time for reading a request of the console, and for the response of the node that it is sent to.
 const CONSOLE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -41,14 +44,16 @@ fn request_of(caller: &Caller, method: Method, path: &str, body: Bytes) -> Reque
 
 /// Repeats the request of `caller` at `address` (`host:port`).
 pub(crate) async fn forward(
+    context: &RequestContext,
     caller: &Caller,
     address: &str,
-    uri: &Uri,
     body: Bytes,
 ) -> Result<Response, Error> {
-    let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
+    let path = context.uri.path_and_query().map_or("/", PathAndQuery::as_str);
     let request = request_of(caller, Method::POST, path, body).header(FORWARDED, "1");
-    let response = Client::new(Connector::current(), TIMEOUTS).send(address, &request).await?;
+    let forwarder = &context.server.common.forwarder;
+    let client = forwarder.get_or_init(|| Client::new(Connector::current(), TIMEOUTS));
+    let response = client.send(address, &request).await?;
     match response.status() {
         StatusCode::MISDIRECTED_REQUEST => Err(Error::not_leader(address, None)),
         _ => Ok(response.into_inner().map(Body::new)),

@@ -21,6 +21,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use synod_engine::{ClusterId, NodeId};
 use synod_io::sync::lock;
+use synod_net::http::Client;
 use synod_runtime::NodeStatus;
 use synod_tls::Tls;
 use tokio::net::TcpListener;
@@ -147,6 +148,8 @@ pub(crate) struct Common {
     pub(crate) rejoin: Mutex<Option<crate::rejoin::Progress>>,
     security: Arc<Security>,
     pub(crate) sessions: Sessions,
+    /// The client that forwards requests to leaders. Each request names its own caller.
+    pub(crate) forwarder: OnceLock<Client>,
     /// The thread that serves clients, once it does.
     serving: OnceLock<runtime::Handle>,
     stopping: watch::Sender<bool>,
@@ -207,6 +210,7 @@ impl HttpServer {
             rejoin: Mutex::default(),
             security: Arc::default(),
             sessions: Sessions::new(cluster, node),
+            forwarder: OnceLock::new(),
             serving: OnceLock::new(),
             stopping: watch::Sender::new(false),
         };

@@ -2,15 +2,18 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{SocketAddr, TcpListener as Free};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use axum::Extension;
 use bytes::Bytes;
 use prometheus_client::registry::Registry;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use synod_codec::{decode, encode};
-use synod_consensus::{Index, RestoreError, Role, StateMachine};
+use synod_consensus::{Index, Refusal, RestoreError, Role, StateMachine};
 use synod_engine::{ClusterId, NodeId};
+use synod_io::sync::lock;
 use synod_raft::{Config, Raft};
 use synod_runtime::{Node, NodeConfig, Oneshot, Operation, Outcome, start};
 use tempfile::TempDir;
@@ -18,7 +21,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
-use crate::{Calls, Hosted, HttpLimits, HttpServer, JsonRequest, JsonService, NodeAddresses};
+use crate::{
+    Calls, Hosted, HttpLimits, HttpServer, JsonRequest, JsonService, NodeAddresses, RequestContext,
+};
 
 /// More than the buffers of a connection hold.
 const LARGE_BYTES: usize = 16 << 20;
@@ -184,10 +189,24 @@ fn shown(me: NodeId, node: &Node<Tray, Oneshot<Tray>>, limits: HttpLimits) -> Ht
         let present = std::future::ready;
         takers.answer_when(&request, command.into(), wait_ms, is_nothing, is_there, present).await
     };
+    // The leader answers with the number of connections on which it has got this request.
+    let (counter, handle) = (calls.clone(), node.handle());
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let count = async move |Extension(context): Extension<RequestContext>, request: JsonRequest| {
+        if !lock(&seen).iter().any(|auth| Arc::ptr_eq(auth, &context.auth)) {
+            lock(&seen).push(context.auth.clone());
+        }
+        let answer = async || match handle.status().log.leader {
+            Some(leader) if leader == me => Outcome::Done(lock(&seen).len()),
+            leader => Outcome::Refused(Refusal::NotLeader { leader }),
+        };
+        counter.answer(&request, answer).await
+    };
     let tray = JsonService::new("tray", node.handle(), ())
         .shows(|tray| json!({ "holds": tray.0.len() }))
         .route("/put", calls.write(Command::Put))
         .route("/take", axum::routing::post(take))
+        .route("/connections", axum::routing::post(count))
         .route("/large", axum::routing::get(async || vec![b'x'; LARGE_BYTES]))
         .route("/bug", axum::routing::any(async || -> () { panic!("an injected bug") }))
         .route("/size", calls.read(|()| ()));
@@ -237,6 +256,21 @@ async fn any_node_answers_regardless_of_the_leader() {
     let put = cluster.post(left, "/tray/put", json!("more")).await;
     assert_eq!(put, (200, json!({ "Put": 4 })), "it waits for the next leader");
     assert_eq!(cluster.post(left, "/tray/size", Value::Null).await, (200, json!(4)));
+}
+
+#[tokio::test]
+async fn a_follower_reuses_its_connection_to_the_leader_only_under_a_steady_load() {
+    let cluster = Cluster::start(3, &[1, 2, 3], HttpLimits::default()).await;
+    let connections =
+        async || cluster.post(1, "/tray/connections", Value::Null).await.1.as_u64().unwrap();
+    for _ in 0..99 {
+        connections().await;
+    }
+    let under_load = connections().await;
+    assert!(under_load < 50, "100 requests took {under_load} connections");
+
+    sleep(Duration::from_millis(200)).await;
+    assert_eq!(connections().await, under_load + 1);
 }
 
 #[tokio::test]

@@ -39,8 +39,8 @@ fn measure(args: &QueueArgs) -> Result<Exit> {
     let plan = args.load.plan(args.load.threads.min(args.load.in_flight))?;
     let mut servers = servers(&args.cluster.target()?);
 
-    // The clients stay with the first node that answers. A follower forwards each request over a new
-    // connection, so the result would depend on the last election.
+    // The clients stay with the first node that answers. A follower forwards each request,
+    // so the result would depend on the last election.
     let leader = block_on(async { Ok(find_leader(&servers).await) })?;
     servers.rotate_left(leader.unwrap_or(0));
 
