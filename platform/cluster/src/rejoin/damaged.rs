@@ -283,11 +283,14 @@ fn new_record(
 fn explain(obstacle: Obstacle) -> String {
     match obstacle {
         Obstacle::Removed => {
-            "it was removed from the cluster; to use it again, run `synod repair`, \
-                              start it, and run `synod members add`"
+            "it was removed from the cluster; to use it again, run `synod repair`, start it, and \
+             run `synod members add`"
                 .into()
         }
-        Obstacle::Replaced => "another directory is the member with its id".into(),
+        Obstacle::Replaced => format!(
+            "another directory is the member with its id; start the node on that one, or if it is \
+             lost, {BY_HAND}"
+        ),
         Obstacle::Arbiter => format!("it is an arbiter; {BY_HAND}"),
     }
 }
