@@ -1,4 +1,5 @@
-//! Finds out whether a member still runs release 0.1.5, which speaks the same peer version.
+//! Finds out whether a member still runs release 0.1.5. A peer version of 13 does not prove that,
+//! because `peer_version` can hold a later release there.
 
 use std::time::Duration;
 
