@@ -67,9 +67,15 @@ fn explain_with<'a>(
     // These two have aliases in Cargo, which need no full build.
     if is_command && ["demo", "lab"].contains(&typed) {
         let from_command = words.iter().skip_while(|word| *word != typed);
+        // A student's folder is outside the clone, where the alias is unknown.
+        let elsewhere = if typed == "lab" {
+            " That program is `synod-lab`, which takes the same arguments in any folder."
+        } else {
+            ""
+        };
         return Some(format!(
-            "this synod was built without '{typed}'. In the clone, this builds only what it needs, \
-             which takes a few minutes on two cores, and runs your command:\n\n  cargo {}",
+            "this synod was built without '{typed}'. In the clone, Cargo builds a program for it in \
+             a few minutes.{elsewhere} This builds it and runs your command:\n\n  cargo {}",
             from_command.map(String::as_str).collect::<Vec<_>>().join(" ")
         ));
     }
@@ -122,6 +128,7 @@ mod tests {
         assert!(lean("synod", "vm", &["vm"]).unwrap().contains("--features vm"));
         let lab = lean("synod", "lab", &["lab", "--link", "open raft"]).unwrap();
         assert!(lab.ends_with("  cargo lab --link 'open raft'"), "{lab}");
+        assert!(lab.contains("`synod-lab`, which takes the same arguments in any folder"), "{lab}");
         assert!(lean("synod", "demo", &["demo", "gfs"]).unwrap().ends_with("  cargo demo gfs"));
         assert_eq!(lean("kv", "check", &["kv", "check"]), None);
     }

@@ -288,7 +288,8 @@ fn add_server_health(health: &mut Health, survey: &Survey) {
         health.problems.push(Problem::warning(
             "chunk_servers_down",
             format!("the leader gets no heartbeats from the chunk server of {}", nodes(&failed)),
-            "start the node and check its HTTP port, or remove it with `synod members remove`",
+            "if the node is down, start it, or remove it with `synod members remove`; if this lasts \
+             while it runs, check its HTTP port",
         ));
     }
     if with_room < up.len().min(2) || up.is_empty() && !survey.draining.is_empty() {
