@@ -16,8 +16,20 @@ def count_words(lines: int) -> Prepare:
     return prepare
 
 
+def queue_at_follower(side: Side, clients: int) -> rounds.Load:
+    """`synod bench` prefers the leader, so it gets a cluster file that lists only a follower."""
+    head, *nodes = (side.folder / "data/cluster.toml").read_text().split("[[node]]")
+    file = side.folder / "follower.toml"
+    file.write_text(f"{head}[[node]]{nodes[side.leader_first('queue')[-1]['node'] - 1]}")
+    return loads.native("queue", "--cluster", file)(side, clients)
+
+
 # Each request of the queue is a synced write, like a push to Valkey.
-QUEUE_ROWS = [Row("queue push, take or done, beside LPUSH", clients, loads.native("queue"), redis_rows.bench("-t lpush")) for clients in (1, 32)]
+LPUSH = redis_rows.bench("-t lpush")
+QUEUE_ROWS = [
+    *(Row("queue push, take or done, beside LPUSH", clients, loads.native("queue"), LPUSH) for clients in (1, 32)),
+    Row("queue push, take or done at a follower, beside LPUSH", 32, queue_at_follower, LPUSH),
+]
 ROWS = [
     Row("task, from its submission to its end", 8, loads.native("tasks"), stretch=2),
     Row("command `tasks run --wait`", 1, loads.command("tasks", "run", "--wait", "--", "true")),
