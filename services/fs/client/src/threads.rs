@@ -19,18 +19,13 @@ const NICENESS: i32 = 10;
 static POOL: LazyLock<Runtime> = LazyLock::new(|| {
     Builder::new_current_thread()
         .thread_name("synod-transfer")
-        .on_thread_start(yield_to_log)
+        .on_thread_start(|| synod_io::priority::lower_thread(NICENESS))
         // Each `Threads` has its own bound, so that hung disks cannot take all threads.
         .max_blocking_threads(1 << 16)
         .thread_keep_alive(Duration::from_secs(1))
         .build()
         .expect("a runtime without drivers needs no resources")
 });
-
-/// Lowers this thread to the priority of transfers, below that of the log.
-pub fn yield_to_log() {
-    synod_io::priority::lower_thread(NICENESS);
-}
 
 /// A bound on the concurrent blocking calls of one kind. A hung disk delays no other kind.
 #[derive(Debug)]

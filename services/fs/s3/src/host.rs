@@ -179,8 +179,9 @@ impl Host {
             }
 
             let mut is_stopped = self.is_stopped.subscribe();
+            // These threads keep the usual priority, unlike those of transfers. With a lower one, small
+            // puts would reach the log in smaller batches.
             let run = move || {
-                synod_fs_client::threads::yield_to_log();
                 synod_io::task::block_on(&runtime, is_stopped.wait_for(|is_stopped| *is_stopped))
                     .ok();
             };
