@@ -1,7 +1,6 @@
 """The clients that several interfaces share. Each waits for an answer before its next request, and fails at an error."""
 
 import contextlib
-import dataclasses
 import functools
 import json
 import os
@@ -39,13 +38,12 @@ def go(side: Side, protocol: str, servers: list[str], operation: str, clients: i
 
 
 def native(service: str, *flags: object) -> Prepare:
-    """`synod bench`, which uses the Rust clients. An earlier build gets the current clients, so that only the servers differ."""
+    """`synod bench`, which uses the Rust clients."""
 
     def drive(side: Side, clients: int, seconds: float) -> Sample:
         load = ["--in-flight", clients, "--seconds", max(seconds, NATIVE_MIN_S), "--warm-up-seconds", NATIVE_WARM_UP_S, "--seed", random.randrange(1 << 32)]
         load += ["--connections", min(10, clients)] if service in ("kv", "store") else []
-        client = dataclasses.replace(side, program=local.synod())
-        outcome = json.loads(run(*client.command("bench", service, "--json", *flags, *load)))
+        outcome = json.loads(run(*side.command("bench", service, "--json", *flags, *load)))
         if outcome["errors"]["not_done"] or outcome["errors"]["unknown"]:
             raise local.Failure(f"requests of `synod bench {service}` failed: {outcome['errors']}")
         p99_us = max(kind["p99_us"] for kind in outcome.values() if isinstance(kind, dict) and "p99_us" in kind)

@@ -74,7 +74,9 @@ class Side:
 
     def command(self, *words: object) -> list[object]:
         """A command line of synod for this side's cluster."""
-        return ["env", f"SYNOD_CLUSTER={self.folder}/data/cluster.toml", self.program, *words]
+        # An earlier build gets the current load generators, so that only the servers differ.
+        program = local.synod() if words[0] == "bench" else self.program
+        return ["env", f"SYNOD_CLUSTER={self.folder}/data/cluster.toml", program, *words]
 
     def leader_first(self, service: str) -> list[local.Table]:
         """The nodes, once one leads the service."""
