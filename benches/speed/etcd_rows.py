@@ -28,7 +28,7 @@ def start_synod(side: Side, *more: str) -> None:
 def start_with_long_history(side: Side) -> None:
     """By default, synod would compact before it has three million changes."""
     start_synod(side)
-    run(*side.command("kv", "history", "--limit", "2G"))
+    run(*side.command("kv", "history", "--limit", "1G"))
 
 
 def start_etcd(side: Side, has_tls: bool = False) -> None:
