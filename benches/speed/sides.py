@@ -2,6 +2,7 @@
 
 import contextlib
 import dataclasses
+import functools
 import json
 import os
 import re
@@ -19,6 +20,8 @@ import rounds
 BUILD_PORTS = {rounds.CURRENT: 7101, rounds.EARLIER: 17101}
 # MooseFS and the servers of a MinIO cluster refuse 127.0.0.1, and their launchers use this address.
 SECOND_HOST = "192.0.2.1"
+# Without SYNOD, each call of `local.synod` runs Cargo, which must not happen in every round.
+current_program = functools.cache(local.synod)
 
 
 def run(*command: object, text: str | None = None) -> str:
@@ -75,7 +78,7 @@ class Side:
     def command(self, *words: object) -> list[object]:
         """A command line of synod for this side's cluster."""
         # An earlier build gets the current load generators, so that only the servers differ.
-        program = local.synod() if words[0] == "bench" else self.program
+        program = current_program() if words[0] == "bench" else self.program
         return ["env", f"SYNOD_CLUSTER={self.folder}/data/cluster.toml", program, *words]
 
     def leader_first(self, service: str) -> list[local.Table]:
