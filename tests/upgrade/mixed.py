@@ -16,7 +16,7 @@ NODES = (1, 2, 3)
 # Time limit for each command and each wait, in seconds.
 TIMEOUT_S = 180
 # The peer version of the old program. As a setting, it keeps the feature level from rising.
-OLD_PEER_VERSION = 13
+OLD_PEER_VERSION = 14
 
 
 @dataclasses.dataclass

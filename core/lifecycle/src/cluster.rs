@@ -26,8 +26,10 @@ impl FeatureLevel {
     pub const FOUNDING: Self = Self(7);
     /// Adds the identities, accounts and kept versions of apps, and the cluster's settings for tasks.
     pub const APPS: Self = Self(8);
+    /// Adds changes of files that name their session, and grants on ZooKeeper's paths.
+    pub const FENCES: Self = Self(9);
     /// The highest level that this program supports.
-    pub const SUPPORTED: Self = Self::APPS;
+    pub const SUPPORTED: Self = Self::FENCES;
 }
 
 impl fmt::Display for FeatureLevel {

@@ -26,6 +26,7 @@ pub fn peer_version_of(level: FeatureLevel) -> Option<PeerVersion> {
     match level {
         _ if level <= FeatureLevel::FOUNDING => Some(PeerVersion::OLDEST),
         FeatureLevel::APPS => Some(PeerVersion(14)),
+        FeatureLevel::FENCES => Some(PeerVersion(15)),
         _ => None,
     }
 }

@@ -45,7 +45,7 @@ async fn a_drain_is_shown_until_it_is_cancelled_and_never_takes_the_last_voter()
     await_status(&cluster, &[", draining", "drain 2 --cancel"]).await;
     let metrics = get(&cluster.https[1], "/metrics");
     for series in
-        ["synod_feature_level 8", "synod_problems{service=\"cluster\",severity=\"warning\"} 1"]
+        ["synod_feature_level 9", "synod_problems{service=\"cluster\",severity=\"warning\"} 1"]
     {
         assert!(metrics.contains(series), "{metrics}");
     }

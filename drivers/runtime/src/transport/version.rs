@@ -11,7 +11,8 @@
 //! |---|---|---|
 //! | 2 to 12 | up to 0.1.4; refused | 0 to 6 |
 //! | 13 | 0.1.5 | 7 |
-//! | 14 | from 0.1.6 on | 8 |
+//! | 14 | 0.1.6 | 8 |
+//! | 15 | after 0.1.6 | 9 |
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -27,7 +28,7 @@ impl PeerVersion {
     /// The oldest that this program speaks.
     pub const OLDEST: Self = Self(13);
     /// The newest that this program speaks.
-    pub const NEWEST: Self = Self(14);
+    pub const NEWEST: Self = Self(15);
 
     /// The range of supported versions.
     pub(crate) const SPOKEN: RangeInclusive<Self> = Self::OLDEST..=Self::NEWEST;
