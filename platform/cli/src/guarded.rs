@@ -7,14 +7,16 @@
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
-use std::io::{self, IsTerminal, PipeReader, Read, Write};
+use std::io::{self, PipeReader, Read, Write};
 use std::os::fd::AsRawFd;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{ExitCode, ExitStatus, Stdio};
 use std::time::Duration;
 
 use rustix::io::{FdFlags, fcntl_setfd, ioctl_fionread};
+use rustix::process::{Pid, kill_process_group};
 use synod_io::process::{self, Child, Signal};
+use synod_sandbox::process::{Stat, Table};
 use tokio::io::AsyncWriteExt;
 use tokio::process::{ChildStdin, Command};
 use tokio::time::timeout;
@@ -56,9 +58,11 @@ pub fn cannot_start(program: &OsStr, error: &io::Error) -> Failure {
 /// A started command.
 pub struct Running {
     process: tokio::process::Child,
-    /// The command's own process group. A command that reads from a terminal has none, because only
-    /// the foreground group may read.
-    group: Option<u32>,
+    /// The command's own process group.
+    group: Pid,
+    /// The descendants that have been signalled. They are remembered because they may outlive the
+    /// parent by which they were found.
+    descendants: Vec<Stat>,
     /// Gets a byte if the gate cannot execute the command.
     failure: PipeReader,
     /// Dropping this kills the watchdog before its input is closed.
@@ -76,7 +80,6 @@ impl Running {
         input: Option<Vec<u8>>,
         json: bool,
     ) -> io::Result<Self> {
-        let has_group = input.is_some() || !io::stdin().is_terminal();
         let (gate, mut opener) = io::pipe()?;
         let (failure, reporter) = io::pipe()?;
         fcntl_setfd(&gate, FdFlags::empty())?;
@@ -86,18 +89,16 @@ impl Running {
         let pipes = [gate.as_raw_fd(), reporter.as_raw_fd()].map(|fd| format!("/dev/fd/{fd}"));
         command.arg0(GATE).args(pipes);
         command.arg(if json { "json" } else { "text" }).arg(program);
-        command.args(arguments).envs(environment).kill_on_drop(true);
-        if has_group {
-            command.process_group(0);
-        }
+        command.args(arguments).envs(environment).process_group(0).kill_on_drop(true);
         if input.is_some() {
             command.stdin(Stdio::piped());
         }
         let mut process = command.spawn()?;
         drop((gate, reporter));
 
-        let pid = process.id().expect("a new child has not been reaped");
-        let target = if has_group { format!("-{pid}") } else { pid.to_string() };
+        let group = process.id().and_then(|pid| Pid::from_raw(pid.cast_signed()));
+        let group = group.expect("a new child has not been reaped");
+        let target = format!("-{}", group.as_raw_pid());
         let mut watchdog = Command::new("/bin/sh");
         watchdog.args(["-c", WATCHDOG, "synod-kv-lock", &target]);
         watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -111,19 +112,36 @@ impl Running {
         }
         Ok(Self {
             process,
-            group: has_group.then_some(pid),
+            group,
+            descendants: Vec::new(),
             failure,
             watchdog,
             _watchdog_input: watchdog_input,
         })
     }
 
-    /// Signals the command's group, or else the command. Does nothing if they have exited.
-    pub fn signal(&self, signal: Signal) {
-        if let Some(group) = self.group {
-            process::signal_group(group, signal).ok();
-        } else if let Some(pid) = self.process.id() {
-            process::signal(pid, signal).ok();
+    pub(crate) fn group(&self) -> Pid {
+        self.group
+    }
+
+    /// Signals the command's group, and on Linux its descendants in other groups, such as `timeout`
+    /// makes. Does nothing if they have exited.
+    pub fn signal(&mut self, signal: Signal) {
+        // The search comes first, because the signal may end the processes that lead to the others.
+        let group = self.group.as_raw_pid();
+        let table = Table::read();
+        let mut roots = std::mem::take(&mut self.descendants);
+        roots.retain(Stat::is_alive);
+        // The id of a reaped command may belong to another process.
+        if self.process.id().is_some() {
+            roots.extend(table.descendants(group));
+        }
+        self.descendants = table.with_descendants(roots);
+
+        // No process gets the signal twice, which some take for a demand to exit at once.
+        kill_process_group(self.group, signal).ok();
+        for descendant in self.descendants.iter().filter(|stat| stat.group != group) {
+            descendant.signal(signal);
         }
     }
 

@@ -12,7 +12,7 @@
 //! | [`target`], [`hosting`] | selection of the cluster, and the message for a service that it lacks |
 //! | [`program`] | printing commands that can be pasted into a shell |
 //! | [`state`] | the default directory for durable state |
-//! | `guarded` | a command that must not outlive this process |
+//! | `guarded`, `terminal` | a command that must not outlive this process, and its job control |
 //! | `usage` | the table of the resources that services use |
 //!
 //! A service's commands are a crate on top of this one, which declares them with the types of
@@ -34,6 +34,7 @@ pub mod output;
 pub mod program;
 pub mod state;
 pub mod target;
+pub mod terminal;
 pub mod usage;
 
 use exit::Result;

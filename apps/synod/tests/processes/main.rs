@@ -43,6 +43,7 @@ mod keyless_groups;
 mod kv_http;
 mod kv_leases;
 mod kv_mvcc;
+mod kv_terminal;
 mod lab_page;
 mod leaders;
 mod lifecycle;

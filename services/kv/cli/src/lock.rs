@@ -12,6 +12,7 @@ use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::guarded::{Running, cannot_start};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::{self, print_json};
+use synod_cli::terminal::Terminal;
 use synod_cli::{note, outln};
 use synod_client::{KvClient, Lock, LockError, Lost};
 use synod_io::duration;
@@ -27,7 +28,8 @@ const HELP: &str = "\
 The command gets SYNOD_LOCK_KEY, SYNOD_LOCK_LEASE and SYNOD_LOCK_REVISION. Every later holder has
 a higher revision. The exit code is that of the command.
 
-If the lock is lost, the command gets SIGTERM, and SIGKILL within a second. The exit code is then 4.";
+If the lock is lost, the command and its children get SIGTERM, and SIGKILL within a second. The exit
+code is then 4.";
 
 #[derive(Args, Debug)]
 #[command(after_help = HELP)]
@@ -134,9 +136,19 @@ async fn supervise(
     stop: &mut Stop,
 ) -> std::result::Result<ExitStatus, Interrupted> {
     let mut next_signal = Signal::TERM;
+    let mut terminal = Terminal::share(&command);
     let lost = loop {
         tokio::select! {
             lost = lock.lost() => break lost,
+            terminal = suspension_requested(terminal.as_mut()) => {
+                terminal.suspend(&mut command).await;
+                // A stopped process renews no lease, so the lock may have another holder by now.
+                if Instant::now() >= lock.lease().valid_until() {
+                    break Lost::Unconfirmed;
+                }
+                terminal.offer();
+                command.signal(Signal::CONT);
+            }
             status = command.wait() => {
                 let cannot = |error| Failure::new(Exit::Fatal, format!("cannot wait for the command: {error}"));
                 return status.map_err(cannot).map_err(Interrupted::Failed);
@@ -151,4 +163,11 @@ async fn supervise(
     command.signal(Signal::KILL);
     command.wait().await.ok();
     Err(Interrupted::Lost(lost))
+}
+
+/// Returns the terminal once the job is to be stopped, as by Ctrl-Z.
+async fn suspension_requested(terminal: Option<&mut Terminal>) -> &Terminal {
+    let Some(terminal) = terminal else { return pending().await };
+    terminal.stop_requested().await;
+    terminal
 }
