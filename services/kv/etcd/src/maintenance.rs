@@ -23,6 +23,9 @@ pub(crate) mod defragment;
 pub(crate) mod housekeeping;
 pub(crate) mod snapshot;
 
+/// The size of a page of etcd's database.
+const PAGE_BYTES: i64 = 4 << 10;
+
 const BAD_TRANSFEREE: Status =
     Status::constant(Code::FailedPrecondition, "etcdserver: bad leader transferee");
 const STILL_FULL: Status = Status::constant(
@@ -41,6 +44,8 @@ pub(crate) async fn status(call: Call, _: StatusRequest) -> Result<StatusRespons
     let api = &call.api;
     // A withheld replica answers no read, but operators need its status to see the alarm.
     let size = if is_withheld(api) { 0 } else { size_bytes(api).await? as i64 };
+    // etcdctl 3.6 divides by the size, which in etcd is never below one page.
+    let size = size.max(PAGE_BYTES);
     let log = api.store.status().log;
     let no_leader = log.leader.is_none().then(|| Status::NO_LEADER.message.into_owned());
     let describe = |(member, alarm): &(u64, Alarm)| match member {

@@ -253,7 +253,8 @@ async fn the_runbook_for_nospace_frees_the_snapshot_and_ends_the_alarm() {
     let revision = client.call(&delete).await.unwrap().header.unwrap().revision;
     client.call(&CompactionRequest { revision, physical: true }).await.unwrap();
     client.call(&DefragmentRequest {}).await.unwrap();
-    assert!(client.call(&StatusRequest {}).await.unwrap().db_size < 10_000);
+    // etcdctl 3.6 divides by the size, so an empty store has one page.
+    assert_eq!(client.call(&StatusRequest {}).await.unwrap().db_size, 4_096);
     until("the old snapshot is gone", async || (snapshot_bytes() < 10_000).then_some(())).await;
     for raised in client.call(&AlarmRequest::default()).await.unwrap().alarms {
         let (member_id, alarm) = (raised.member_id, raised.alarm);

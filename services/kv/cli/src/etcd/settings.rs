@@ -212,6 +212,15 @@ mod tests {
     }
 
     #[test]
+    fn flags_for_parts_that_synod_lacks_pass_with_etcds_defaults() {
+        let defaults = "--max-learners=1 --discovery-dial-timeout=2s --discovery-request-timeout=5s \
+            --discovery-keepalive-time=2s --discovery-keepalive-timeout=6s \
+            --discovery-insecure-transport=true --discovery-insecure-skip-tls-verify=false";
+        let (_, _, warnings) = schedule(defaults);
+        assert_eq!(warnings, 7);
+    }
+
+    #[test]
     fn the_flags_of_etcds_corruption_checks_schedule_the_comparison() {
         for (args, expected) in [
             ("", (3_600, false, 0)),

@@ -89,6 +89,10 @@ pub(super) const ROWS: &[(Support, Syntax, &str)] = &[
     (Ignored("synod answers pings at any rate, and sends no client away for them"),
         Duration, "grpc-keepalive-min-time"),
     (Ignored("synod only reads etcd's log there, and keeps its own in --data-dir"), Text, "wal-dir"),
+    (INTERNAL, Duration, "discovery-dial-timeout discovery-request-timeout discovery-keepalive-time \
+        discovery-keepalive-timeout"),
+    (INTERNAL, Switch, "discovery-insecure-transport discovery-insecure-skip-tls-verify"),
+    (Ignored("synod has no limit on learners"), Number, "experimental-max-learners"),
     (Ignored("synod hashes passwords with Argon2"), Number, "bcrypt-cost"),
     (Ignored("synod refuses all requests from web pages"), Text, "cors"),
     (IgnoredUnless("false", NO_V2), Switch, "enable-v2"),
@@ -106,12 +110,9 @@ pub(super) const ROWS: &[(Support, Syntax, &str)] = &[
     (Only("off", NO_V2), Text, "proxy"),
     (Only("*", "use TLS to keep other host names out"), Text, "host-whitelist"),
     (Refused(NO_V2), Text, "experimental-enable-v2v3"),
-    (Refused("synod has no limit on learners"), Number, "experimental-max-learners"),
     (Refused(NO_DISCOVERY), Text, "discovery discovery-srv discovery-srv-name discovery-proxy \
-        discovery-token discovery-endpoints discovery-dial-timeout discovery-request-timeout \
-        discovery-keepalive-time discovery-keepalive-timeout discovery-cert discovery-key \
+        discovery-token discovery-endpoints discovery-cert discovery-key \
         discovery-cacert discovery-user discovery-password"),
-    (Refused(NO_DISCOVERY), Switch, "discovery-insecure-transport discovery-insecure-skip-tls-verify"),
 ];
 
 /// The feature gates of etcd 3.6.
