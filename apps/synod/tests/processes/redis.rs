@@ -305,6 +305,7 @@ async fn a_cluster_without_tls_can_require_a_password() {
         start(1, &format!("redis.password_file = {:?}", dir.path().join("password"))).await;
     let steps = [
         ("GET a", "-NOAUTH ..."),
+        (r#"AUTH default """#, "-WRONGPASS ..."),
         ("AUTH sesam", "-WRONGPASS ..."),
         ("AUTH sesame; SET a 1; RESET; GET a", "+OK +OK +RESET -NOAUTH ..."),
     ];

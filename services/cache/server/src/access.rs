@@ -80,6 +80,11 @@ impl Access {
         self.caller.is_some() || self.discovery == Some(Discovery::ForAnyone)
     }
 
+    /// Whether the client has been identified, by a login or without one.
+    pub(crate) fn has_caller(&self) -> bool {
+        self.caller.is_some()
+    }
+
     /// Checks the right to change a leader. A denial is logged, and returned as an error reply.
     pub(crate) fn check_cluster_admin(&self) -> Result<(), ErrorMessage> {
         let caller = self.caller.as_ref().ok_or("NOAUTH Authentication required.")?;

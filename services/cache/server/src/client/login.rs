@@ -162,6 +162,13 @@ impl Client {
     /// Changes the connection's user. Clients that are given no user name send `default`, with
     /// a token or with the password of the user of that name.
     async fn log_in(&mut self, user: &[u8], secret: &[u8]) -> Result<(), ErrorMessage> {
+        // Libraries send this for a server without a password. It claims nothing, so a client that
+        // is served without a login keeps its rights, and gains none.
+        let is_blank = user == b"default" && secret.is_empty();
+        if is_blank && self.access.has_caller() && !self.has_sent_password {
+            return Ok(());
+        }
+
         let is_shared = matches!(&self.front.passwords, Passwords::Shared { password, .. }
             if user == b"default" && is_same_secret(secret, password));
         if !is_shared {

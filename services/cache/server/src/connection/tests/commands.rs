@@ -154,6 +154,9 @@ fn hello_switches_the_protocol_and_no_password_is_accepted_unchecked() {
     let mut client = rig.connect();
     assert_contains(&client.ask("HELLO 3 AUTH ann secret"), "ERR AUTH needs TLS");
     assert_contains(&client.ask("AUTH secret"), "ERR AUTH needs TLS");
+    assert_contains(&client.ask("AUTH default secret"), "ERR AUTH needs TLS");
+    assert_eq!(client.ask(r#"AUTH default """#), "OK");
+    assert_contains(&client.ask(r#"HELLO 2 AUTH default """#), "proto 2");
     assert_contains(&client.ask("HELLO 4"), "NOPROTO");
     assert_contains(&client.ask("HELLO"), "[server redis version 7.2.4 proto 2 id ");
     assert_contains(&client.ask("HELLO 3 SETNAME web"), "{server redis version 7.2.4 proto 3 id ");
