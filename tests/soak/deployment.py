@@ -147,8 +147,12 @@ class Deployment(Nodes):
         for node in NODES:
             with self.file(node).open("a") as file:
                 file.write(TLS.format(certs=self.certs, name=f"node{node}"))
-        self.start_all()
+            self.start(node, group=FIRST_GROUP_ID + node)
+
+        # The nodes become ready only with their rows and files.
+        until("the cluster has a leader", lambda: bool(self.synod("status")))
         self.synod("restore", backups, "--into", ADDRESSES, "--timeout", "2m")
+        self.wait_until_healthy()
 
     def start_all(self) -> None:
         for node in NODES:

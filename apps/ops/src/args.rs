@@ -114,8 +114,8 @@ pub struct RestoreArgs {
     /// With --only: the path that the file or folder gets [default: its saved path]
     #[arg(long, value_name = "PATH", requires = "only", conflicts_with_all = ["dir", "abandon", "data_dir"])]
     pub(crate) to: Option<String>,
-    /// Give up this running cluster's unfinished restore. It keeps the data that it has, and allows
-    /// backups again
+    /// Give up this running cluster's unfinished restore. It keeps the data that it has, serves that
+    /// data, and allows backups again
     #[arg(long, value_name = "FILE|ADDRESSES", conflicts_with_all = ["file", "dir", "into", "overwrite", "nodes", "engine", "port"])]
     pub(crate) abandon: Option<String>,
     /// With --into or --abandon: how long the cluster may be silent, in milliseconds

@@ -5,6 +5,7 @@ use synod_cli::target::Target;
 use synod_error::ErrorMessage;
 use synod_host::{SERVICES, Service};
 use synod_http::backup::external::{ExternalData, Transfer};
+use synod_tls::Connector;
 
 use crate::args::node_timeout;
 use crate::survey::Survey;
@@ -33,6 +34,15 @@ impl ServiceCopy {
     pub(crate) fn connect(&self, target: &Target, survey: &Survey) -> Box<dyn Transfer> {
         let nodes: Vec<_> = survey.nodes.iter().map(|node| node.address.clone()).collect();
         (self.data.connect)(&nodes, node_timeout(target))
+    }
+
+    /// Like [`connect`](Self::connect), also while the service refuses clients for lack of this copy.
+    pub(crate) fn connect_for_restore(
+        &self,
+        target: &Target,
+        survey: &Survey,
+    ) -> Box<dyn Transfer> {
+        Connector::current().for_restore().sync_scope(|| self.connect(target, survey))
     }
 
     /// Adds a chunk to the counts. Fails if the chunk cannot be written back.

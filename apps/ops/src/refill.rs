@@ -45,11 +45,13 @@ pub(crate) async fn run(args: &RestoreArgs, cluster: &str) -> Result<Exit> {
     if let Some(only) = &args.only {
         return crate::partial::run(args, only, (file, &saved), (&target, &survey)).await;
     }
+    let unrestored = unrestored(&survey);
     for copy in &saved.copies {
         let name = copy.name;
         let why = if !survey.services().contains(name) {
             format!("this cluster has no {name}")
-        } else if args.overwrite {
+        } else if args.overwrite || unrestored.contains(name) {
+            // An unrestored service has served no client, so it holds only what an earlier attempt wrote.
             continue;
         } else {
             match copy.connect(&target, &survey).is_empty().await {
@@ -61,7 +63,7 @@ pub(crate) async fn run(args: &RestoreArgs, cluster: &str) -> Result<Exit> {
         return Err(Failure::new(Exit::NotDone, refused(&why)));
     }
     let id = backup_id(&saved.manifest.cluster, saved.manifest.taken_ms);
-    // `--overwrite` is no consent to this, because every interrupted restore needs that flag.
+    // `--overwrite` is no consent to this, because it speaks only of equal names.
     if first_step(&survey).is_some_and(|first| first != id) {
         let why = format!(
             "the cluster was created from another backup, so its services would be of different \
@@ -72,7 +74,6 @@ pub(crate) async fn run(args: &RestoreArgs, cluster: &str) -> Result<Exit> {
     }
     write_back(file, &saved, &target, &survey).await?;
     let written = saved.copies.iter().map(|copy| copy.name);
-    let unrestored = unrestored(&survey);
     for name in written.filter(|name| unrestored.contains(name)) {
         finish(&target, &survey, name).await.map_err(|failure| {
             let what = format!(
@@ -116,9 +117,10 @@ fn choose(dir: &Path, survey: &Survey) -> Result<PathBuf> {
 }
 
 async fn write_back(file: &Path, saved: &Saved, target: &Target, survey: &Survey) -> Result<()> {
+    let is_awaited = !unrestored(survey).is_empty();
     let in_part = |why| {
-        let what =
-            format!("{why}; some data may have been written: repeat the command with --overwrite");
+        let flag = if is_awaited { "" } else { " with --overwrite" };
+        let what = format!("{why}; some data may have been written: repeat the command{flag}");
         Failure::new(Exit::Unknown, what)
     };
     let (mut reader, refusals) = (Reader::open(file)?, Cell::new(0));
@@ -131,13 +133,14 @@ async fn write_back(file: &Path, saved: &Saved, target: &Target, survey: &Survey
         let missing = saved.missing.iter().filter(|missing| missing.service == copy.name);
         let missing = missing.map(|missing| missing.name.as_str()).collect();
         let source = Source { chunks: &mut reader.chunks_of(index), missing, refused: &refused };
-        let written = copy.connect(target, survey).write_back(source).await;
+        let written = copy.connect_for_restore(target, survey).write_back(source).await;
         written.map_err(|why| in_part(format!("{}: {why}", copy.name)))?;
     }
     reader.end().map_err(|why| in_part(format!("{}: {why}", file.display())))?;
-    let advice = match unrestored(survey).is_empty() {
-        true => "",
-        false => "; the restore stays unfinished until --overwrite succeeds, or --abandon ends it",
+    let advice = if is_awaited {
+        "; clients are refused until the command succeeds, or --abandon ends the restore"
+    } else {
+        ""
     };
     match refusals.get() {
         0 => Ok(()),
@@ -162,7 +165,9 @@ pub(crate) async fn abandon(args: &RestoreArgs, cluster: &str) -> Result<Exit> {
         outln!("no restore is unfinished; nothing was changed");
     } else {
         outln!("abandoned the restore of {}", names.join(" and "));
-        note!("Backups work again. Keep the old one apart: a new one lacks what was not restored.");
+        note!(
+            "Clients are served, and backups work again. Keep the old backup apart: a new one lacks what was not restored."
+        );
     }
     Ok(Exit::Done)
 }

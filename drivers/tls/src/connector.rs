@@ -49,6 +49,7 @@ pub struct Connector {
     named_founding: Option<u64>,
     founding: Option<FoundingSource>,
     plain_access: Option<PlainAccess>,
+    is_for_restore: bool,
 }
 
 /// Returns the id of the dialler's founding, which may become known after the connector is made.
@@ -95,6 +96,19 @@ impl Connector {
     #[must_use]
     pub fn plain_access(&self) -> PlainAccess {
         self.plain_access.clone().unwrap_or_else(PlainAccess::current)
+    }
+
+    /// Lets the clients of this connector reach a service whose restore is unfinished. This is no
+    /// right: they need the same permissions as any client.
+    #[must_use]
+    pub fn for_restore(self) -> Self {
+        Self { is_for_restore: true, ..self }
+    }
+
+    /// Whether the clients of this connector are [part of a restore](Self::for_restore).
+    #[must_use]
+    pub fn is_for_restore(&self) -> bool {
+        self.is_for_restore
     }
 
     /// Binds the clients of this connector to the cluster with this id, or to none. Nodes of another

@@ -3,6 +3,8 @@
 //! A new cluster gets the level from its first leader. One with the data of a release before 0.1.5
 //! gets it when all members are connected. The node then records that in its directory, because it
 //! may not know the commit index after a restart, and must serve without a majority all the same.
+//! The record waits for the end of a restore: until then, each start must first read the cluster's
+//! state, which names the services that lack their data.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -26,7 +28,7 @@ fn record(incarnation: Incarnation) -> String {
     format!("{} {:016x}\n", FeatureLevel::FOUNDING, incarnation.0)
 }
 
-/// Whether the gate of the node in `dir` has opened in an earlier run.
+/// Whether the gate of the node in `dir` has opened in an earlier run, with no restore unfinished.
 #[must_use]
 pub fn has_opened(dir: &Path, incarnation: Incarnation) -> bool {
     fs::read_to_string(dir.join(FILE)).is_ok_and(|text| text == record(incarnation))
@@ -68,6 +70,9 @@ pub async fn open(
     tokio::select! {
         true = has_level => {
             control.set_gate(Gate::Open);
+            if cluster.wait_for(|cluster| cluster.unrestored.is_empty()).await.is_err() {
+                return;
+            }
             // Without the file, the next start waits until the replay has reached the level.
             let write = move || write_atomically(&dir.join(FILE), record(incarnation).as_bytes());
             spawn_blocking(write).await.ok();

@@ -83,6 +83,19 @@ impl Local {
         ready(&self.described, self.nodes.pids(), self.services.clone(), &self.connector)
     }
 
+    /// The services that wait for `synod restore --into`.
+    pub async fn unrestored(&self) -> BTreeSet<String> {
+        let options =
+            Options { cluster: Some(ClusterId(self.described.cluster)), ..Options::default() };
+        for node in &self.described.nodes {
+            let ask = ask_admin(&node.client, &AdminRequest::Health, &options);
+            if let Ok(AdminReply::Health(health)) = self.connector.clone().scope(ask).await {
+                return health.cluster.unrestored;
+            }
+        }
+        BTreeSet::new()
+    }
+
     /// Writes the founding of the nodes in `dir` into its `cluster.toml`, so that copies of that file
     /// reach no later founding. Nodes of several foundings leave the file as it is.
     ///
@@ -172,7 +185,8 @@ async fn are_services_ready(nodes: &[Surveyed], options: &Options, is_late: bool
         if is_late && health.cluster.level >= FeatureLevel::FOUNDING {
             return true;
         }
-        are_ready &= health.not_ready.is_none();
+        // A restore is finished only after the start.
+        are_ready &= health.not_ready.is_none() || !health.cluster.unrestored.is_empty();
     }
     are_ready
 }

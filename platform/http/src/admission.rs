@@ -204,7 +204,8 @@ pub(crate) async fn admit(
     }
     let checked = service.as_ref().filter(|service| !service.ignores_faults(context.uri.path()));
     let health = checked.and_then(|service| service.health()).cloned();
-    let serve = |request| crate::faults::run(health, request, next);
+    let unrestored = checked.map(|_| context.refusal_for_restore(name, request.headers()));
+    let serve = |request| crate::faults::run(health, unrestored, request, next);
 
     // A change of users may end its own caller's access, and must still be answered.
     if caller.can_change() && name != AUTH {

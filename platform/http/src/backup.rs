@@ -186,7 +186,7 @@ impl Sources {
             ));
         }
         // The node has caught up by now, so this state is current.
-        let unrestored = Vec::from_iter(server.cluster().unrestored).join(" and ");
+        let unrestored = Vec::from_iter(server.unrestored()).join(" and ");
         if !unrestored.is_empty() {
             let why = format!(
                 "the restore of {unrestored} is unfinished; finish it with `synod restore BACKUP \

@@ -42,9 +42,15 @@ impl Hosted {
     }
 }
 
-/// Runs a route and sends its response, for as long as `health` names no fault.
-pub(crate) async fn run(health: Option<Health>, request: Request, next: Next) -> Response {
-    let Some(health) = health else { return next.run(request).await };
+/// Runs a route and sends its response, for as long as `health` names no fault, and `unrestored`
+/// returns no refusal.
+pub(crate) async fn run(
+    health: Option<Health>,
+    unrestored: Option<impl Future<Output = String>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let Some((health, unrestored)) = health.zip(unrestored) else { return next.run(request).await };
     let unavailable =
         |why| refuse(StatusCode::SERVICE_UNAVAILABLE, format!("{why}; nothing was changed"));
     if let Some(fault) = health.fault() {
@@ -55,6 +61,7 @@ pub(crate) async fn run(health: Option<Health>, request: Request, next: Next) ->
     let mut failed = Box::pin(health.failed().map(Unfit::refusal));
     tokio::select! {
         biased;
+        why = unrestored => unavailable(why),
         response = next.run(request) => end_body_at(failed, response),
         why = &mut failed => if is_read { unavailable(why) } else { interrupted(why) },
     }

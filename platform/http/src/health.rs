@@ -25,19 +25,25 @@ const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
 /// The cluster and the disk around the services of a node.
 pub(crate) struct Environment {
     cluster: watch::Receiver<ClusterState>,
+    /// The same state, unless an earlier run has seen that no restore is unfinished. A replay of the
+    /// log shows a finished restore as unfinished, and without a majority it gets no further.
+    pub(crate) restoring: Option<watch::Receiver<ClusterState>>,
     pub(crate) reserve: DiskReserve,
     pub(crate) dir: PathBuf,
 }
 
 impl HttpServer {
     /// Connects the server to the cluster's state and to the node's disk. Call it before serving.
+    /// `has_served` says that an earlier run has seen that no restore is unfinished.
     pub fn attach(
         &self,
         cluster: watch::Receiver<ClusterState>,
+        has_served: bool,
         reserve: DiskReserve,
         dir: PathBuf,
     ) {
-        self.common.environment.get_or_init(|| Environment { cluster, reserve, dir });
+        let restoring = (!has_served).then(|| cluster.clone());
+        self.common.environment.get_or_init(|| Environment { cluster, restoring, reserve, dir });
     }
 
     /// The node's directory, once it is [attached](Self::attach).
@@ -53,9 +59,9 @@ impl HttpServer {
         environment.map(|environment| environment.cluster.borrow().clone()).unwrap_or_default()
     }
 
-    /// Whether every service is ready for clients, found out now.
+    /// Whether every service is ready for clients or waits only for a restore, found out now.
     pub async fn is_ready(&self) -> bool {
-        self.check_readiness().await.is_none()
+        self.check_readiness_of(&|_| true).await.is_none()
     }
 
     /// The health of this node, without names that `caller` may not read.
@@ -169,12 +175,12 @@ impl HttpServer {
     fn cluster_problems(&self) -> Vec<Problem> {
         let (cluster, status) = (self.cluster(), self.services[0].service.status());
         let mut problems = Vec::new();
-        if !cluster.unrestored.is_empty() {
-            let services = Vec::from_iter(cluster.unrestored.iter().map(String::as_str)).join(", ");
+        let services = Vec::from_iter(self.unrestored()).join(", ");
+        if !services.is_empty() {
             problems.push(Problem::error(
                 "restore_unfinished",
                 format!("a restore is unfinished: the data of {services} is still missing"),
-                "finish it with `synod restore BACKUP --into CLUSTER.toml`, or give it up with `synod restore --abandon CLUSTER.toml`; backups are refused until then",
+                "finish it with `synod restore BACKUP --into CLUSTER.toml`, or give it up with `synod restore --abandon CLUSTER.toml`; clients of that data and backups are refused until then",
             ));
         }
         let draining = cluster.draining.iter().filter(|node| status.log.members.contains(**node));

@@ -68,6 +68,7 @@ mod readiness;
 pub mod rejoin;
 mod releases;
 mod request;
+mod restore;
 mod revocable;
 mod security;
 mod service;

@@ -78,7 +78,7 @@ async fn readyz(State(server): State<HttpServer>, headers: HeaderMap) -> (Status
     let works = |hosted: &Hosted| !hosted.health().has_stopped_everywhere();
     let is_any_working = server.present().any(works);
     let unready = server.check_readiness_of(&|hosted| works(hosted) || !is_any_working).await;
-    match unready.or(hung).or(low) {
+    match unready.or_else(|| server.unfinished_restore()).or(hung).or(low) {
         None => (StatusCode::OK, "ready\n".to_owned()),
         Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
     }
@@ -205,8 +205,11 @@ async fn status(State(server): State<HttpServer>) -> Response {
     let why = server.check_readiness().await;
     let first = &server.services[0].service;
     let (twins, NodeStatus { incarnation, disk, peers, log, .. }) = (first.twins(), first.status());
+    let unrestored = server.unrestored();
     let own = server.present().map(|hosted| {
-        let (service, why) = (&hosted.service, hosted.unready());
+        let service = &hosted.service;
+        let awaits_data = unrestored.contains(service.name());
+        let why = hosted.unready().or(awaits_data.then_some(Unready::Unrestored));
         let own = ServiceStatus {
             log: Log::of(&service.status().log),
             ready: why.is_none(),
@@ -239,7 +242,7 @@ async fn status(State(server): State<HttpServer>) -> Response {
         state: first.state(),
         tls: server.security().state(),
         insecure: server.security().is_insecure(),
-        unrestored: Vec::from_iter(server.cluster().unrestored),
+        unrestored: Vec::from_iter(unrestored.clone()),
         restored_from: server.restored_from(),
         pid: std::process::id(),
         version: env!("CARGO_PKG_VERSION"),
@@ -298,7 +301,8 @@ impl HttpServer {
     pub async fn metrics_page(&self, headers: &HeaderMap) -> Response {
         // Without this, a node that gets no other readiness checks would never count as ready.
         self.present().for_each(Hosted::ask_again);
-        let is_ready = self.present().all(|hosted| hosted.unready().is_none());
+        let is_ready = self.present().all(|hosted| hosted.unready().is_none())
+            && self.unfinished_restore().is_none();
         self.common.ready.set(is_ready.into());
         self.common.disk_size.set(self.disk_size_bytes().unwrap_or(0) as i64);
         self.common.health_metrics.update(self.cluster().level, self.service_health().await);
@@ -330,10 +334,19 @@ impl HttpServer {
 
     /// Checks readiness now. Returns the first reason why any service is not ready.
     pub(crate) async fn check_readiness(&self) -> Option<String> {
-        self.check_readiness_of(&|_| true).await
+        self.check_readiness_of(&|_| true).await.or_else(|| self.unfinished_restore())
     }
 
-    async fn check_readiness_of(
+    /// The reason why the node is not ready, if one of its services waits for a restore.
+    fn unfinished_restore(&self) -> Option<String> {
+        let unrestored = self.unrestored();
+        let mut names = self.present().map(|hosted| hosted.service.name());
+        let name = names.find(|name| unrestored.contains(*name))?;
+        Some(format!("{name}: {}", Unready::Unrestored))
+    }
+
+    /// Like [`check_readiness`](Self::check_readiness) for the services that count, apart from a restore.
+    pub(crate) async fn check_readiness_of(
         &self,
         counts: &(dyn Fn(&Hosted) -> bool + Sync),
     ) -> Option<String> {

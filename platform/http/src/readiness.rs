@@ -31,6 +31,8 @@ pub(crate) enum Unready {
     Behind { applied: Index, commit: Index },
     /// The service refuses clients, for this reason.
     Full(String),
+    /// A restore has not written the service's data back yet.
+    Unrestored,
 }
 
 impl fmt::Display for Unready {
@@ -44,6 +46,7 @@ impl fmt::Display for Unready {
                  all that its leader has committed"
             ),
             Self::Full(why) => f.write_str(why),
+            Self::Unrestored => f.write_str(crate::restore::UNFINISHED),
         }
     }
 }

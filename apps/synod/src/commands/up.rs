@@ -194,11 +194,12 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
                 if let Err(error) = cluster.record_founding(&args.dir) {
                     note!("the founding cannot be written into {CLUSTER_FILE}: {error}");
                 }
+                let unrestored = Vec::from_iter(cluster.unrestored().await);
                 if args.json {
-                    print_json(&json!({ "event": "ready", "leader": leader }));
+                    print_json(&json!({ "event": "ready", "leader": leader, "unrestored": unrestored }));
                 } else {
                     let how_to_stop = "Ctrl-C stops the cluster; the same command starts it again with its data.";
-                    output::show_how_to_use(leader, &cluster.described, &cluster.nodes.pids(), &args.dir, how_to_stop);
+                    output::show_how_to_use(leader, &unrestored, &cluster.described, &cluster.nodes.pids(), &args.dir, how_to_stop);
                 }
             }
             node = cluster.start_requested(&args.dir) => match cluster.start_again(&args.dir, node) {

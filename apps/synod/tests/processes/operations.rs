@@ -293,6 +293,9 @@ impl Scenario {
         assert!(refused.code == Some(3) && refused.err.contains("restore"), "{refused:?}");
         assert!(std::fs::read(&file).unwrap() == saved, "the good backup was overwritten");
 
+        let refused = self.site.attempt("tasks resume").await;
+        assert!(refused.code != Some(0) && refused.err.contains("restore"), "{refused:?}");
+
         self.site.synod(&format!("restore {} --into cluster.toml", file.display())).await;
         self.site.synod("tasks resume").await;
     }

@@ -81,6 +81,7 @@ pub(crate) struct Connection {
 pub(crate) struct Router {
     /// The verdict on the file system, which holds the objects.
     health: Health,
+    http: HttpServer,
     gateway: Gateway,
     security: Arc<Security>,
     requests: S3Service,
@@ -114,7 +115,8 @@ impl Router {
         config.presigned_url_max_skew_time_secs = u32::MAX;
         let forms = builder(&config).build();
         let repairer = Repairer { keys, unchunker: unchunker.build() };
-        Self { requests, forms, repairer, gateway, security, health: http.health_of("fs") }
+        let health = http.health_of("fs");
+        Self { requests, forms, repairer, gateway, security, health, http: http.clone() }
     }
 
     pub(crate) async fn answer(
@@ -126,7 +128,7 @@ impl Router {
         let busy = Busy(connection.slot.clone());
         // Health checks count in no metric, and are answered in every state of the node.
         if self.bucket_in_host(&request).is_none()
-            && let Some(answer) = probes::answer(&request, &self.health, &self.gateway)
+            && let Some(answer) = probes::answer(&request, &self.health, &self.http, &self.gateway)
         {
             return answer.unwrap_or_else(error_response).map(|body| Sending { body, _busy: busy });
         }
@@ -136,6 +138,7 @@ impl Router {
         let routed = tokio::select! {
             biased;
             fault = self.health.failed() => Err(s3_error!(ServiceUnavailable, "{}", fault.refusal())),
+            why = self.http.refusal_for_restore("fs") => Err(s3_error!(ServiceUnavailable, "{why}")),
             routed = self.route(request, connection) => routed,
         };
         let mut response = routed.unwrap_or_else(error_response);

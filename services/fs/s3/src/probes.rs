@@ -2,6 +2,7 @@
 
 use hyper::{Method, Request, Response, StatusCode};
 use s3s::{Body, S3Result, s3_error};
+use synod_http::HttpServer;
 use synod_runtime::Health;
 
 use crate::api::Gateway;
@@ -11,6 +12,7 @@ use crate::screen::unsupported;
 pub(crate) fn answer<B>(
     request: &Request<B>,
     health: &Health,
+    http: &HttpServer,
     gateway: &Gateway,
 ) -> Option<S3Result<Response<Body>>> {
     let check = request.uri().path().strip_prefix("/minio/health/")?;
@@ -30,6 +32,9 @@ pub(crate) fn answer<B>(
         }
         "ready" | "cluster" | "cluster/read" => match health.verdict() {
             Some(unfit) => Some(s3_error!(ServiceUnavailable, "{}", unfit.refusal())),
+            None if http.unrestored().contains("fs") => {
+                Some(s3_error!(ServiceUnavailable, "the restore of the files is unfinished"))
+            }
             None if *gateway.has_buckets.borrow() => None,
             None => Some(s3_error!(ServiceUnavailable, "the buckets of the settings are not made")),
         },

@@ -14,6 +14,7 @@ use axum::http::header::{CONNECTION, UPGRADE};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use futures_util::future::OptionFuture;
 use hyper::upgrade::Upgraded;
 use synod_fs_client::wire::{
     Connection, Declined, Hello, IDLE, PROTOCOL, Request, TIMEOUT, Verdict, within,
@@ -29,7 +30,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
 use crate::master::Answered;
-use crate::permit::{authorize_by_path, is_unrestricted};
+use crate::permit::{FS, authorize_by_path, is_unrestricted};
 use crate::server::Node;
 use crate::storage::Visitor;
 
@@ -115,8 +116,15 @@ impl Node {
         };
         let context = request.extensions().get::<RequestContext>();
         let buffers = context.map(|context| context.buffers().clone());
+        // A joining node accepts connections before it knows of the restore.
+        let unrestored = context.map(|context| context.refusal_for_restore(FS, request.headers()));
         synod_http::serve_upgraded(request, move |upgraded| async move {
-            if let Err(error) = self.serve(upgraded, from, permit, buffers.as_ref()).await {
+            let served = tokio::select! {
+                biased;
+                Some(why) = OptionFuture::from(unrestored) => Err(io::Error::other(why)),
+                served = self.serve(upgraded, from, permit, buffers.as_ref()) => served,
+            };
+            if let Err(error) = served {
                 tracing::debug!(%error, "a connection of the file system has ended");
             }
         });

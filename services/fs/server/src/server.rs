@@ -166,6 +166,9 @@ impl Node {
         (options.cluster, options.near) = (Some(cluster.0), Some(id));
         let founding = store.founding.clone();
         let connector = Connector::current().with_founding(move || founding().map(|id| id.0));
+        // A restore needs the heartbeats and the copies between servers. The routes that share this
+        // client are refused before they use it.
+        let connector = connector.for_restore();
         Arc::new(Self {
             cluster,
             id,

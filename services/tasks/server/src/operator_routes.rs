@@ -115,6 +115,11 @@ pub(crate) async fn scale(master: AtMaster, access: Access, request: Request) ->
     let (name, body) = posted_app(&access, request).await?;
     let instances = Field("call", &body).at("instances").count().map_err(bad)?;
     if instances > 0 {
+        // A restore leaves all apps stopped, and they would start without their data.
+        if !master.0.cluster.borrow().unrestored.is_empty() {
+            let why = "no app starts while a restore is unfinished; see `synod doctor`; nothing was changed";
+            return Err(refuse(StatusCode::CONFLICT, why));
+        }
         master.adopt(&access, &name).await?;
     }
     let order = Order::Scale(name, instances);

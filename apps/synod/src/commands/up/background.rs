@@ -116,7 +116,16 @@ async fn until_ready(detached: &mut Background, args: &UpArgs, cluster: &Cluster
                     if !args.json {
                         let leader = event["leader"].as_u64().unwrap_or_default();
                         let how_to_stop = output::how_to_stop(dir);
-                        output::show_how_to_use(leader, cluster, &pids, dir, &how_to_stop);
+                        let unrestored: Vec<String> =
+                            serde_json::from_value(event["unrestored"].clone()).unwrap_or_default();
+                        output::show_how_to_use(
+                            leader,
+                            &unrestored,
+                            cluster,
+                            &pids,
+                            dir,
+                            &how_to_stop,
+                        );
                     }
                     return Ok(Exit::Done);
                 }

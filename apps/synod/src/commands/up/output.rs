@@ -62,11 +62,23 @@ fn headline(cluster: &Cluster, dir: &Path) -> String {
 /// A terminal gets a summary if the whole text would not fit on one screen.
 pub(super) fn show_how_to_use(
     leader: u64,
+    unrestored: &[String],
     cluster: &Cluster,
     pids: &Pids,
     dir: &Path,
     how_to_stop: &str,
 ) {
+    // The guide's examples would be refused.
+    if !unrestored.is_empty() {
+        let names = unrestored.join(" and ");
+        let file = shell_quote(&dir.join(layout::CLUSTER_FILE));
+        outln!(
+            "started: node {leader} leads, and {names} will serve once the restore is finished:"
+        );
+        outln!("  {} restore BACKUP --into {file}\n\n{how_to_stop}", program());
+        return;
+    }
+
     let names: Vec<_> = services(cluster, dir).iter().map(|service| service.name).collect();
     let ready =
         format!("ready: node {leader} leads, and the cluster serves {}\n", names.join(", "));

@@ -59,9 +59,9 @@ impl Both {
         let mut cluster = Cluster::adopt(dir);
         cluster.run_all();
         cluster.led().await;
-        let new = Self::of(cluster).await;
-        json_output(&new.synod(&format!("restore {backup} --into cluster.toml --json")).await);
-        new
+        let restore = format!("restore {backup} --into cluster.toml --json --timeout-ms 60000");
+        json_output(&cluster.synod_aside(&words(&restore)).await);
+        Self::of(cluster).await
     }
 
     pub(super) async fn fill(&self) {
@@ -249,6 +249,38 @@ async fn a_half_restored_cluster_refuses_backups_until_its_data_is_written_back(
     assert_eq!(crate::fs::stored_chunks(&files).await, 0, "the small file awaits its pack");
     let copied = &json_output(&both.synod("backup saved --json").await)["copied"];
     assert_eq!([&copied["store"]["keys"], &copied["fs"]["files"]], [1, 1]);
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn a_half_restored_service_refuses_its_clients_and_is_not_ready() {
+    let mut both = half_restored().await;
+    let http = both.cluster.https[0].clone();
+    for _ in 0..2 {
+        for path in ["/readyz", "/store/keys/default/cart", "/webhdfs/v1/file?op=GETFILESTATUS"] {
+            let is_refused =
+                async || get(&http, path).contains("restore is unfinished").then_some(());
+            assert!(get(&http, path).starts_with("HTTP/1.1 503"), "{path}");
+            until(path, is_refused).await;
+        }
+        for command in ["store put cart new", "store get cart", "fs mkdir /new", "fs cat /file"] {
+            let ran = both.cluster.synod(&words(&format!("{command} --timeout-ms 500")));
+            assert!(![Some(0), Some(1)].contains(&ran.code), "{command}: {ran:?}");
+        }
+        assert_eq!(both.synod("kv put other services").await.code, Some(0));
+        both.cluster.kill_all();
+        both.cluster.run(1);
+        both.cluster.ready().await;
+    }
+
+    // An attempt that was interrupted has left a row.
+    let connector = synod_tls::Connector::current().for_restore();
+    let attempt = connector.sync_scope(|| synod_store_client::Client::new([&http]).within(TIMEOUT));
+    surely(async || attempt.put("cart", "milk").await).await;
+    json_output(&both.synod("restore saved --into cluster.toml --json").await);
+    assert_eq!(both.synod("store get cart").await.out, "milk\n");
+    assert_eq!(both.synod("fs stat /new").await.code, Some(1));
+    until("ready", async || get(&http, "/readyz").starts_with("HTTP/1.1 200").then_some(())).await;
 }
 
 #[tokio::test]

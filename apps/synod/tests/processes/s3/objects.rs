@@ -313,10 +313,13 @@ async fn a_backup_is_restored_into_the_buckets_of_the_settings() {
     let mut new = crate::cluster::Cluster::adopt(dir);
     new.run_all();
     let s3 = S3::at(&new.https[0]).await;
-    s3.eventually("GET /box").await;
+    new.ready().await;
+    for request in ["GET /box/k", "PUT /box/k new", "GET /box"] {
+        assert_eq!(s3.send(request, &[]).await.status, 503, "{request} before the files are back");
+    }
     let restored = new.synod_with_long_timeout(&["restore", &file, "--into", "cluster.toml"]);
     assert_eq!(restored.code, Some(0), "{restored:?}");
-    assert_eq!(s3.done("GET /box/k").await.header("x-amz-meta-colour"), "red");
+    assert_eq!(s3.eventually("GET /box/k").await.header("x-amz-meta-colour"), "red");
 }
 
 #[tokio::test]

@@ -139,7 +139,8 @@ impl Disk {
         let mut options = Options::default();
         options.cluster = Some(cluster.0);
         let wanted = Connector::current().named_founding().or(founding.map(|id| id.0));
-        let connector = Connector::current().with_founding(move || wanted);
+        // A restore may need this node's disks.
+        let connector = Connector::current().with_founding(move || wanted).for_restore();
         let client = connector.sync_scope(|| Client::new(&self.options.members, options));
         let Answer::Servers(servers) = query(&client, Query::Servers).await? else {
             return Err(unexpected());
