@@ -167,6 +167,20 @@ export async function logInAs(page, cluster, user, url = cluster.url) {
   await until("the node knows the token", async () => (await logIn()).ok());
 }
 
+/** Logs in as root, and opens a page such as `kv?key=a`. */
+export async function openAsRoot(page, cluster, address) {
+  await logInAs(page, cluster, "root");
+  await page.goto(`${cluster.url}/#/${address}`);
+}
+
+/** Delays the page's requests that match `pattern` until the returned function is called. */
+export async function hold(page, pattern) {
+  let release;
+  const released = new Promise((resolve) => (release = resolve));
+  await page.route(pattern, (route) => released.then(() => route.fallback()));
+  return release;
+}
+
 /** Presses a button that asks for files, and chooses one. */
 export async function chooseFile(page, button, name, buffer) {
   const [chooser] = await Promise.all([page.waitForEvent("filechooser"), press(page, button)]);

@@ -1,6 +1,7 @@
 // Runs browser scenarios against one new cluster: node tests/run.js [--secure] FOLDER[/NAME]...
 //
 // A scenario fails on any error in the browser's console, and on any request to another origin.
+// Its default export is a function, or a list of independent ones, each of which gets a tab of its own.
 // It names the HTTP failures that it expects by exporting `expected`, a list of statuses.
 
 import assert from "node:assert/strict";
@@ -38,7 +39,14 @@ function watchForProblems(page, expected) {
 const cluster = await Cluster.start({ secure });
 const browser = await launch();
 for (const scenario of scenarios) {
-  const { default: run, expected = [] } = await import(`./${scenario}`);
+  const { default: runs, expected = [] } = await import(`./${scenario}`);
+  if (!Array.isArray(runs)) await attempt(scenario, runs, expected);
+  else for (const run of runs) await attempt(`${scenario}: ${run.name}`, run, expected);
+}
+await browser.close();
+await cluster.stop();
+
+async function attempt(scenario, run, expected) {
   const page = await newPage(browser);
   const problems = watchForProblems(page, expected);
   try {
@@ -53,5 +61,3 @@ for (const scenario of scenarios) {
   }
   await page.context().close();
 }
-await browser.close();
-await cluster.stop();

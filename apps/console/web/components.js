@@ -1,6 +1,6 @@
 // The building blocks of pages. Their styles are in components.css and controls.css.
 
-import { h, svg } from "./dom.js";
+import { h, submittedTexts, svg, textFields } from "./dom.js";
 import { asMessage } from "./format.js";
 import { icon } from "./icons.js";
 import { RequestError } from "./request.js";
@@ -136,7 +136,7 @@ export function skeleton() {
   return h("div", { class: "skeleton", role: "status", "aria-label": "Loading" }, h("div"), h("div"), h("div"));
 }
 
-/** @param {string} text @param {"command" | "address"} kind */
+/** @param {string} text @param {"command" | "address" | "text"} kind */
 export function command(text, kind = "command") {
   const copy = async (/** @type {HTMLElement} */ source) => {
     getSelection()?.selectAllChildren(source.previousElementSibling ?? source);
@@ -147,7 +147,7 @@ export function command(text, kind = "command") {
   };
   return h(
     "div",
-    { class: kind === "address" ? "command address" : "command" },
+    { class: kind === "command" ? "command" : "command address" },
     h("code", null, text),
     iconButton("copy", `Copy the ${kind}`, copy),
   );
@@ -209,17 +209,52 @@ export function field(label, input, help) {
 }
 
 /**
- * A form that calls `submit` in place of loading a page.
- * @param {{class?: string, key?: string, submit: (data: FormData, form: HTMLFormElement) => unknown, report?: (message: string) => void}} options
+ * A form that calls `submit` in place of loading a page. The answer never changes what was typed
+ * after the request, so `submit` gets the data and not the fields.
+ * @param {object} options
+ * @param {string} [options.class]
+ * @param {string} [options.key]
+ * @param {(data: FormData) => unknown} options.submit
+ * @param {(message: string) => void} [options.report]
+ * @param {boolean} [options.isFinal] whether success removes the form, which then takes no text meanwhile
+ * @param {string} [options.entry] the name of a field that takes one entry after another
  * @param {Child[]} children
  */
-export function form(options, ...children) {
+export function form({ submit, report, isFinal, entry, ...options }, ...children) {
   const onsubmit = (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
     const element = /** @type {HTMLFormElement} */ (event.currentTarget);
-    return whileBusy(element, () => options.submit(new FormData(element), element), options.report);
+    const data = new FormData(element);
+    const send = () => {
+      for (const field of textFields(element)) submittedTexts.set(field, String(data.get(field.name)));
+      return submit(data);
+    };
+    const input = textFields(element).find(({ name }) => name === entry);
+    return input ? sendEntry(input, send) : whileBusy(element, send, report);
   };
-  return h("form", { class: options.class, "data-key": options.key, onsubmit }, ...children);
+  const onbeforeinput = (/** @type {Event} */ event) => {
+    if (isFinal && /** @type {Element} */ (event.currentTarget).hasAttribute("aria-busy")) event.preventDefault();
+  };
+  return h("form", { class: options.class, "data-key": options.key, onsubmit, onbeforeinput }, ...children);
+}
+
+/** Resolves once all entries so far were sent. @type {Promise<unknown>} */
+let sentEntries = Promise.resolve();
+
+/**
+ * Empties a field at once for the next entry, and sends its text after the earlier entries.
+ * @param {HTMLInputElement | HTMLTextAreaElement} input
+ * @param {() => unknown} send
+ */
+function sendEntry(input, send) {
+  const text = input.value;
+  input.value = "";
+  sentEntries = sentEntries.then(send).catch((error) => {
+    // The field may hold the next entry by now, so the failed one stays in a notice.
+    const close = button("Close", () => failed.remove());
+    const lines = h("div", { class: "lines" }, h("p", null, describe(error)), command(text, "text"), close);
+    const failed = toasts.appendChild(notice("bad", lines));
+  });
 }
 
 /** @param {Child} label @param {Kind | ""} kind */

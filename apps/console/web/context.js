@@ -2,8 +2,8 @@
 
 import { toBytes } from "./bytes.js";
 import { describe, notice } from "./components.js";
+import { discardEdits } from "./dialog.js";
 import { patch } from "./dom.js";
-import { discardEdits } from "./entries.js";
 import { request, requestJson } from "./request.js";
 
 /** @typedef {import("./request.js").Options} Options */
@@ -36,8 +36,8 @@ export function permittedPrefixes({ permissions }, wanted, name) {
   return prefixes.filter((prefix) => !prefixes.some((other) => other !== prefix && prefix.startsWith(other)));
 }
 
-/** The secrets of each service, which a logout must end. @type {WeakMap<Session, Record<string, string[]>>} */
-const secrets = new WeakMap();
+/** The secrets of each service. @type {Record<string, string[]>} */
+const secrets = {};
 
 /** One visit to a page, from opening it until its address changes. */
 export class Page {
@@ -53,7 +53,7 @@ export class Page {
    * @param {HTMLElement} visit.main
    * @param {HTMLElement} visit.banner
    * @param {() => void} visit.onFirstShow
-   * @param {() => void} visit.reload
+   * @param {() => Promise<void>} visit.reload
    */
   constructor(visit) {
     this.#visit = visit;
@@ -65,10 +65,8 @@ export class Page {
     this.readable = permittedPrefixes(visit.session, "read", visit.name);
     /** Whether the connection can have a user. */
     this.hasLogin = visit.session.user !== null || visit.session.can_log_in;
-    const known = secrets.get(visit.session) ?? {};
-    secrets.set(visit.session, known);
     /** The passwords that the user has typed for this service. They are kept in memory only. */
-    this.secrets = known[visit.name] ??= [];
+    this.secrets = secrets[visit.name] ??= [];
   }
 
   /** Whether the page has shown anything. */

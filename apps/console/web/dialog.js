@@ -1,7 +1,7 @@
 // Modal forms, and the browser's file dialogs.
 
-import { button, form, notice, submitButton } from "./components.js";
-import { h, patch } from "./dom.js";
+import { button, form, notice, submitButton, toast } from "./components.js";
+import { h, patch, textFields } from "./dom.js";
 
 /**
  * Shows a modal form. Resolves to whether it was submitted with success.
@@ -12,6 +12,7 @@ import { h, patch } from "./dom.js";
 export function dialog({ title, action, kind = "primary", submit, canCancel = true }, ...children) {
   const problem = h("div", { role: "alert", hidden: true });
   const report = (/** @type {string} */ message) => {
+    if (!element.open) return toast(message, "bad");
     problem.hidden = false;
     patch(problem, notice("bad", message));
   };
@@ -25,9 +26,16 @@ export function dialog({ title, action, kind = "primary", submit, canCancel = tr
     canCancel && button("Cancel", () => element.close()),
     submitButton(action, kind),
   );
-  const body = form({ submit: finish, report }, h("h2", null, title), ...children, problem, buttons);
+  const body = form({ submit: finish, report, isFinal: true }, h("h2", null, title), ...children, problem, buttons);
+  const oncancel = async (/** @type {Event} */ event) => {
+    event.preventDefault();
+    if (await mayDiscard(element)) element.close();
+  };
+  // A browser ignores the refusal of a second `cancel` in a row, so the key is handled before that.
+  const onkeydown = (/** @type {KeyboardEvent} */ event) => void (event.key === "Escape" && oncancel(event));
   /** @type {HTMLDialogElement} */
-  const element = document.body.appendChild(h("dialog", { "aria-label": title }, body));
+  const element = h("dialog", { "aria-label": title, oncancel, onkeydown }, body);
+  document.body.append(element);
   element.showModal();
   return new Promise((resolve) => {
     element.onclose = () => {
@@ -55,6 +63,27 @@ export function inform(title, ...children) {
  */
 export function confirmDanger(question, action, submit, ...children) {
   return dialog({ title: question, action, kind: "danger", submit }, ...children);
+}
+
+/** The fields of editors and dialogs whose text was changed and not saved. @param {ParentNode} [parent] */
+export function unsavedFields(parent = document) {
+  const changed = textFields(parent).filter((field) => field.value !== field.defaultValue);
+  return changed.filter((field) => field.closest(".editor, dialog[open]"));
+}
+
+/** Undoes those changes, so that leaving the page asks no question. @param {ParentNode} [parent] */
+export function discardEdits(parent = document) {
+  for (const field of unsavedFields(parent)) field.form?.reset();
+}
+
+/**
+ * Asks before typed text is lost. Resolves to whether none is left.
+ * @param {ParentNode} [parent]
+ */
+export async function mayDiscard(parent = document) {
+  if (unsavedFields(parent).length === 0) return true;
+  const text = h("p", null, "The text that you typed has not been saved.");
+  return confirmDanger("Discard your changes?", "Discard", () => discardEdits(parent), text);
 }
 
 /**

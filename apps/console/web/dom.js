@@ -8,6 +8,18 @@
 /** The event handlers of each element, which `patch` copies. @type {WeakMap<Element, object>} */
 const handlers = new WeakMap();
 
+/** The text that each field had when its form was last submitted. @type {WeakMap<Element, string>} */
+export const submittedTexts = new WeakMap();
+
+/**
+ * The fields below `parent` into which text can be typed.
+ * @param {ParentNode} parent
+ * @returns {(HTMLInputElement | HTMLTextAreaElement)[]}
+ */
+export function textFields(parent) {
+  return [...parent.querySelectorAll("input"), ...parent.querySelectorAll("textarea")];
+}
+
 /**
  * Creates an HTML element.
  * @template {keyof HTMLElementTagNameMap} Tag
@@ -91,10 +103,19 @@ function patchText(old, text) {
   else old.data = text;
 }
 
+/** @param {HTMLInputElement | HTMLTextAreaElement} field @param {string} text what the page now gives it */
+function patchField(field, text) {
+  if (field.defaultValue === text) return;
+  // A page that shows the submitted text only confirms it, and the user may have typed on since.
+  if (submittedTexts.get(field) !== text) field.value = text;
+  submittedTexts.delete(field);
+}
+
 /** @param {Element} old @param {Element} next */
 function morph(old, next) {
+  if (old instanceof HTMLTextAreaElement && next instanceof HTMLTextAreaElement) patchField(old, next.defaultValue);
   if (old instanceof HTMLInputElement && next instanceof HTMLInputElement) {
-    if (old.defaultValue !== next.defaultValue) old.value = next.value;
+    patchField(old, next.defaultValue);
     if (old.defaultChecked !== next.defaultChecked) old.checked = next.checked;
   }
   for (const name of old.getAttributeNames()) {

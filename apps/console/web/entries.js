@@ -126,7 +126,7 @@ function image(bytes) {
 export function preview(bytes, totalBytes = bytes.length, advice = "Download it to see the rest.") {
   if (bytes.length === totalBytes && isImage(bytes)) return [image(bytes)];
   const text = toText(bytes.subarray(0, MAX_PREVIEW_BYTES), totalBytes > MAX_PREVIEW_BYTES);
-  const shownBytes = text === null ? MAX_DUMPED_BYTES : MAX_PREVIEW_BYTES;
+  const shownBytes = Math.min(text === null ? MAX_DUMPED_BYTES : MAX_PREVIEW_BYTES, bytes.length);
   const note = `The first ${formatBytes(shownBytes)} of ${formatBytes(totalBytes)}. ${advice}`;
   return [
     text === null ? output("Contents", hexDump(bytes.subarray(0, shownBytes)), "hex") : output("Contents", text),
@@ -183,27 +183,17 @@ export function valueInput(text, rows = 6, readonly = false) {
   return h("div", { class: "field" }, area, h("small", null, jsonVerdict(text)));
 }
 
-/** The text areas of `valueEditor` whose text was changed and not saved. */
-export function unsavedEditors() {
-  const areas = [...document.querySelectorAll("textarea")];
-  return areas.filter((area) => area.form?.matches(".editor") && area.value !== area.defaultValue);
-}
-
-/** Undoes those changes, so that leaving the page asks no question. */
-export function discardEdits() {
-  for (const area of unsavedEditors()) area.form?.reset();
-}
-
 /**
  * A form that edits a value. One that a text area would alter or handle slowly can only be
  * replaced from a file.
  * @param {object} options
  * @param {string} options.name the file name for a download
- * @param {string} options.version identifies what was read; a new version discards typed text
  * @param {Uint8Array<ArrayBuffer>} options.bytes
- * @param {((value: Blob) => Promise<void>) | null} options.save null if the user may only read
+ * @param {((value: Blob) => Promise<void>) | null} options.save resolves once the page shows the saved value; null
+ *   if the user may only read
+ * @param {boolean} [options.isFinal] whether saving removes this editor
  */
-export function valueEditor({ name, version, bytes, save }) {
+export function valueEditor({ name, bytes, save, isFinal }) {
   const text = bytes.length <= MAX_EDITED_BYTES ? toText(bytes) : null;
   // A text area turns every carriage return into a line feed.
   const isEditable = text !== null && !text.includes("\r");
@@ -212,9 +202,8 @@ export function valueEditor({ name, version, bytes, save }) {
     const [file] = await chooseFiles(false);
     if (file) await save?.(file);
   };
-  /** @param {FormData} _ @param {HTMLFormElement} element */
-  const submit = async (_, element) => {
-    const typed = element.querySelector("textarea")?.value ?? "";
+  const submit = async (/** @type {FormData} */ data) => {
+    const typed = String(data.get("value"));
     // Any bytes are a valid value, so broken JSON gets a question and no refusal.
     const error = wasJson ? jsonError(typed) : null;
     if (error && !(await confirmDanger("This is no longer valid JSON", "Save anyway", () => {}, h("p", null, error))))
@@ -222,7 +211,7 @@ export function valueEditor({ name, version, bytes, save }) {
     await save?.(new Blob([typed]));
   };
   return form(
-    { class: "editor", key: version, submit },
+    { class: "editor", key: name, submit, isFinal },
     isEditable ? valueInput(text, Math.min(Math.max(text.split("\n").length + 1, 8), 24), !save) : preview(bytes),
     h(
       "div",

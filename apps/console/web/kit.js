@@ -14,4 +14,4 @@ export * from "./entries.js";
 export * from "./format.js";
 export * from "./icons.js";
 export * from "./keys.js";
-export { RequestError, locate, upload } from "./request.js";
+export { RequestError, locate, upload, uploads } from "./request.js";

@@ -1,8 +1,10 @@
 // Starts the console: logs in if needed, then opens the page that the address names.
+//
+// A document serves one login. The console loads anew when that ends, so no page has to clean up.
 
 import { Page, pause } from "./context.js";
-import { button, card, confirmDanger, discardEdits, empty, failure, h, header, patch, skeleton } from "./kit.js";
-import { toasts, unsavedEditors } from "./kit.js";
+import { button, card, confirmDanger, empty, failure, h, header, mayDiscard, patch, plural, skeleton } from "./kit.js";
+import { toasts, unsavedFields, uploads } from "./kit.js";
 import { logIn } from "./login.js";
 import { Monitor } from "./monitor.js";
 import nodePage from "./node.js";
@@ -25,7 +27,7 @@ function route() {
 }
 
 /**
- * Runs the console until the session ends.
+ * Runs the console until the login ends, or a user without one asks for it.
  * @param {Session} session
  * @returns {Promise<{wantsLogin: boolean}>}
  */
@@ -42,9 +44,26 @@ function run(session) {
     h("div", { class: "shell" }, skip, aside, h("div", { class: "content" }, connection, banner, main)),
   );
 
+  // All tabs share the login, and a hidden one does not poll.
+  const tabs = new BroadcastChannel(`synod-${session.cluster}-${session.node}`);
   const actions = {
-    logIn: () => ended.abort("login"),
-    logOut: () => request("/console/session", { method: "DELETE" }).then(() => ended.abort()),
+    logIn: async () => (await mayDiscard()) && ended.abort("login"),
+    async logOut() {
+      if (!(await mayDiscard()) || !(await mayEndUploads())) return;
+      await request("/console/session", { method: "DELETE" });
+      tabs.postMessage("logout");
+      ended.abort();
+    },
+  };
+  const followSession = async () => {
+    /** @type {Session | null | undefined} */
+    const current = await requestJson("/console/session").catch(() => undefined);
+    // The monitor reports a node that does not answer.
+    if (current === undefined) return;
+    if (current?.user !== session.user) return ended.abort();
+    const { permissions, writes_key_ranges, pages } = current;
+    Object.assign(session, { permissions, writes_key_ranges, pages });
+    drawFrame();
   };
   /** @type {string | null} */
   let shownName = null;
@@ -54,6 +73,7 @@ function run(session) {
     banner.hidden = Boolean(monitor.failure);
   };
   let visit = new AbortController();
+  /** @returns {Promise<void>} */
   const open = (isNavigation = false) => {
     visit.abort();
     visit = new AbortController();
@@ -68,7 +88,7 @@ function run(session) {
       main.focus({ preventScroll: true });
       scrollTo(0, 0);
     };
-    void show(
+    return show(
       new Page({ name, params, signal: visit.signal, session, main, banner, onFirstShow, reload: () => open() }),
       session,
       monitor,
@@ -76,11 +96,14 @@ function run(session) {
   };
 
   monitor.addEventListener("change", drawFrame, { signal });
+  monitor.addEventListener("change", followSession, { signal });
+  tabs.addEventListener("message", followSession, { signal });
+  addEventListener(LOGGED_OUT, followSession, { signal });
   addEventListener("hashchange", async (event) => (await mayLeave(event)) && open(true), { signal });
-  addEventListener("beforeunload", (event) => unsavedEditors().length > 0 && event.preventDefault(), { signal });
-  addEventListener(LOGGED_OUT, () => ended.abort(), { signal });
+  const hasWork = () => unsavedFields().length > 0 || uploads.size > 0;
+  addEventListener("beforeunload", (event) => hasWork() && event.preventDefault(), { signal });
   void monitor.run(signal);
-  open();
+  void open();
   return new Promise((resolve) => {
     signal.onabort = () => {
       visit.abort();
@@ -94,12 +117,15 @@ function run(session) {
  * @param {HashChangeEvent} event
  */
 async function mayLeave({ oldURL }) {
-  if (unsavedEditors().length === 0) return true;
-  const text = h("p", null, "The value that you edited has not been saved.");
-  if (await confirmDanger("Discard your changes?", "Discard", discardEdits, text)) return true;
+  if (await mayDiscard()) return true;
   // The browser has changed the address already. This changes it back without an event.
   history.pushState(null, "", oldURL);
   return false;
+}
+
+async function mayEndUploads() {
+  if (uploads.size === 0) return true;
+  return confirmDanger(`Log out, and cancel ${plural(uploads.size, "upload")}?`, "Log out", () => {});
 }
 
 /** @param {Page} page @param {Session} session @param {Monitor} monitor */
@@ -107,7 +133,7 @@ async function show(page, session, monitor) {
   const { name } = route();
   const title = [OVERVIEW, NODE, ...session.pages].find((known) => known.name === name)?.title;
   document.title = `${title ?? "Not found"} · synod`;
-  closeDialogs();
+  for (const dialog of document.querySelectorAll("dialog")) dialog.close();
   if (!title)
     return page.show(header("Not found"), card(null, empty("No such page", "This cluster does not run that service.")));
   if (name === OVERVIEW.name) return overview(page, monitor, session);
@@ -138,18 +164,25 @@ async function reportNoLeader(page, monitor, report) {
   }
 }
 
-function closeDialogs() {
-  for (const dialog of document.querySelectorAll("dialog")) dialog.close();
+/** Removes what the ended login has left in the page and in the tab's history, and stops its requests. */
+async function forgetLogin() {
+  stop();
+  document.body.replaceChildren();
+  document.title = "synod";
+  // Addresses name keys, files and searches. A new entry after the first one deletes all later ones.
+  const first = globalThis.navigation?.entries().find((entry) => entry.sameDocument);
+  // The current address is replaced even if the browser refuses to go back.
+  if (first) await navigation.traverseTo(first.key).finished?.catch(() => {});
+  history.replaceState(null, "", "#/");
+  history.pushState(null, "", "#/");
 }
 
 async function start() {
-  for (let wantsLogin = false; ; closeDialogs()) {
-    /** @type {Session | null} */
-    const session = wantsLogin ? null : await requestJson("/console/session");
-    wantsLogin = false;
-    if (session) ({ wantsLogin } = await run(session));
-    else await logIn(root);
-  }
+  /** @type {Session | null} */
+  const session = await requestJson("/console/session");
+  if (!session || (await run(session)).wantsLogin) await logIn(root);
+  else await forgetLogin();
+  location.reload();
 }
 
 restoreTheme();

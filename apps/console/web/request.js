@@ -16,6 +16,9 @@ const MARK = "synod-console";
 /** Dispatched on `window` when the node asks for a login. */
 export const LOGGED_OUT = "synod-logged-out";
 
+/** The uploads of this tab. They go on while the user browses. @type {Set<{path: string, size: number, sent: number}>} */
+export const uploads = new Set();
+
 /** A request that failed. The status is 0 if no response arrived. */
 export class RequestError extends Error {
   /** @param {number} status @param {string} message */

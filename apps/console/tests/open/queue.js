@@ -10,6 +10,8 @@ export default async function ({ page, cluster }) {
   await press(page, "Push");
   await page.getByText("The names . and .. are not allowed").waitFor();
   await page.getByRole("textbox", { name: "Queue" }).fill("default");
+  await page.getByRole("textbox", { name: "Work" }).fill(await page.locator(".toasts code").innerText());
+  await press(page, "Close");
   await press(page, "Push");
   await page.getByRole("button", { name: "<b>resize</b>" }).click();
   await page.getByRole("dialog").getByText("last.jpg").waitFor();

@@ -96,17 +96,22 @@ function create(page) {
 }
 
 /**
- * The button that makes a link to a file, if S3 serves that file.
+ * The button that makes a link to a file, or explains why S3 does not serve that file.
  * @param {Page} page
  * @param {Endpoint | null} endpoint
  * @param {string} path
  */
 export function linkButton(page, endpoint, path) {
-  if (!endpoint?.url || !path.startsWith(`${endpoint.root}/`)) return null;
+  if (!endpoint) return null;
   const { root, url } = endpoint;
-  const [bucket, ...names] = path.slice(root.length + 1).split("/");
-  const open = () => makeLink(page, url, `${root}/${bucket}`, names.join("/"));
-  return names.length > 0 && button([icon("link"), "Make a link"], open);
+  const [bucket, ...names] = path.startsWith(`${root}/`) ? path.slice(root.length + 1).split("/") : [];
+  const refuse = (/** @type {string} */ why) => inform("This file can have no link", h("p", null, why));
+  const open = () => {
+    if (!url) return refuse("Links lead to S3, which this node does not serve.");
+    if (names.length > 0) return makeLink(page, url, `${root}/${bucket}`, names.join("/"));
+    return refuse(`Links lead to S3, which serves only buckets. Use Rename to move the file into ${root}/BUCKET/.`);
+  };
+  return button([icon("link"), "Make a link"], open);
 }
 
 /** @param {Page} page @param {string} url the endpoint @param {string} bucket its path @param {string} key */

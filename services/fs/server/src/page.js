@@ -3,7 +3,18 @@
 
 import { MAX_PREVIEW_BYTES, RequestError, button, card, chooseFiles, crumbs, describe, dialog } from "/console/kit.js";
 import { empty, facts, field, form, formatBytes, formatTime, h, header, hint, icon, iconButton } from "/console/kit.js";
-import { meter, pager, plural, preview, shellQuote, submitButton, table, toast, upload } from "/console/kit.js";
+import {
+  meter,
+  pager,
+  plural,
+  preview,
+  shellQuote,
+  submitButton,
+  table,
+  toast,
+  upload,
+  uploads,
+} from "/console/kit.js";
 import { badge, formatCount, isImage, locate, notice, output, prefixLinks, toDatum, visible } from "/console/kit.js";
 import { fetchEndpoint, linkButton, showBuckets } from "./fs-buckets.js";
 import { fetchEntries, sortingColumn } from "./fs-listing.js";
@@ -33,11 +44,8 @@ const MAX_IMAGE_BYTES = 16 << 20;
 const RECORD_MARK = 0x1e;
 const RECORD_HEADER_BYTES = 9;
 
-/** The uploads of this tab. They go on while the user browses. @type {Set<{path: string, size: number, sent: number}>} */
-const uploads = new Set();
 /** Dispatches `progress` while an upload runs, and `end` after it. */
 const uploadEvents = new EventTarget();
-addEventListener("beforeunload", (event) => uploads.size > 0 && event.preventDefault());
 
 /** @param {Page} page */
 export default async function (page) {
@@ -110,6 +118,23 @@ function downloadLink(path, hasLabel) {
   );
 }
 
+/** @param {Page} page @param {string} path @param {(path: string) => void} afterwards gets the new path */
+function renameButton(page, path, afterwards) {
+  const submit = async (/** @type {FormData} */ data) => {
+    const destination = String(data.get("to"));
+    // With any option but OVERWRITE, WebHDFS refuses a name that is taken, and gives the reason.
+    await page.request(url(path, "RENAME", { destination, renameoptions: "NONE" }), { method: "PUT" });
+    toast(`Renamed to ${visible(destination)}`);
+    afterwards(destination);
+  };
+  const ask = () => {
+    const input = h("input", { name: "to", class: "mono", value: path, required: true, autocomplete: "off" });
+    input.setSelectionRange(path.lastIndexOf("/") + 1, path.length);
+    return dialog({ title: "Rename or move", action: "Rename", submit }, field("New path", input));
+  };
+  return mayChange(page, path) && button("Rename", ask);
+}
+
 /** @param {Page} page @param {Map<string, Status>} entries by path @param {() => void} afterwards */
 async function confirmDelete(page, entries, afterwards) {
   const count = entries.size;
@@ -163,17 +188,20 @@ function copies({ live, replication }) {
 async function showFile(page, path, status) {
   const parent = path.slice(0, path.lastIndexOf("/")) || "/";
   const remove = () => confirmDelete(page, new Map([[path, status]]), () => page.go({ path: parent }));
-  const deleteButton = () => mayChange(page, path) && button([icon("trash"), "Delete"], remove, "danger");
+  const changes = () => [
+    mayChange(page, path) && button([icon("trash"), "Delete"], remove, "danger"),
+    renameButton(page, path, (path) => page.go({ path })),
+  ];
   if (status.type === "SYMLINK")
     return page.show(
-      header(trail(page, path), deleteButton()),
+      header(trail(page, path), changes()),
       card("Symbolic link", facts([["Target", h("code", null, visible(status.symlink ?? ""))]])),
     );
   // The file is shown even if the endpoint is unknown.
   const endpoint = await fetchEndpoint(page).catch(() => null);
   const draw = (/** @type {import("/console/kit.js").Child} */ contents) =>
     page.show(
-      header(trail(page, path), deleteButton(), linkButton(page, endpoint, path), downloadLink(path, true)),
+      header(trail(page, path), changes(), linkButton(page, endpoint, path), downloadLink(path, true)),
       card(
         null,
         facts([
@@ -348,6 +376,7 @@ function selectionActions(page, folder, entries) {
   return [
     h("span", { class: "muted" }, `${entries.length} selected`),
     files.length > 0 && button([icon("download"), `Download ${plural(files.length, "file")}`], download),
+    entries.length === 1 && renameButton(page, pathOf(/** @type {Status} */ (entries[0])), page.reload),
     entries.every((entry) => mayChange(page, pathOf(entry))) && button([icon("trash"), "Delete"], remove, "danger"),
   ];
 }
@@ -408,8 +437,24 @@ function progress({ path, size, sent }) {
   );
 }
 
+/**
+ * Returns a function that asks whether to replace a file, unless an earlier answer was for all.
+ * @param {boolean} isOfSeveral
+ */
+function replacementQuestion(isOfSeveral) {
+  const forAll = h("input", { type: "checkbox" });
+  const choice = h("label", { class: "selectable" }, forAll, "Give this answer for all files that exist");
+  let answer = false;
+  return async (/** @type {string} */ path) => {
+    const question = { title: "Replace this file?", action: "Replace", kind: /** @type {const} */ ("danger") };
+    if (!forAll.checked) answer = await dialog(question, h("code", null, visible(path)), isOfSeveral && choice);
+    return answer;
+  };
+}
+
 /** @param {Page} page @param {string} folder @param {File[]} files */
 async function uploadAll(page, folder, files) {
+  const mayReplace = replacementQuestion(files.length > 1);
   for (const file of files) {
     const transfer = { path: join(folder, file.webkitRelativePath || file.name), size: file.size, sent: 0 };
     const report = (/** @type {number} */ sent) => {
@@ -418,8 +463,7 @@ async function uploadAll(page, folder, files) {
     };
     try {
       const isTaken = await exists(page, transfer.path);
-      const question = { title: "Replace this file?", action: "Replace", kind: /** @type {const} */ ("danger") };
-      if (isTaken && !(await dialog(question, h("code", null, visible(transfer.path))))) continue;
+      if (isTaken && !(await mayReplace(transfer.path))) continue;
       report(0);
       await upload(url(transfer.path, "CREATE", { data: "true", overwrite: String(isTaken) }), file, report);
       toast(`Uploaded ${visible(file.name)}`);

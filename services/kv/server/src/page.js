@@ -162,7 +162,7 @@ async function showKey(page, browser, key) {
     if (body.size > MAX_VALUE_BYTES) throw new Error("a value may have at most 1 MiB; nothing was changed");
     if (!(await page.request(keyPath(key), { method: "PUT", body, ...unchanged })).ok) return draw(true);
     toast("Saved");
-    if (!page.signal.aborted) page.reload();
+    if (!page.signal.aborted) await page.reload();
   };
   const remove = async () => {
     const removed = await page.request(keyPath(key), { method: "DELETE", ...unchanged });
@@ -204,15 +204,7 @@ async function showKey(page, browser, key) {
         ]),
         lease && h("p", { class: "muted" }, "This key is deleted when its lease ends, also after you save it."),
       ),
-      card(
-        "Value",
-        valueEditor({
-          name: visible(key),
-          version: `${version} ${encodeKey(key)}`,
-          bytes,
-          save: mayWrite ? save : null,
-        }),
-      ),
+      card("Value", valueEditor({ name: visible(key), bytes, save: mayWrite ? save : null })),
       key === visible(key) && hint(`synod kv get ${shellQuote(key)}`),
     );
   draw();

@@ -100,13 +100,13 @@ async function post(page, queue, verb, json) {
 /** @param {Page} page @param {string} name @param {() => Promise<void>} refresh */
 function actionsOn(page, name, refresh) {
   return {
-    /** @param {FormData} data @param {HTMLFormElement} element */
-    async push(data, element) {
+    /** @param {FormData} data */
+    async push(data) {
       const queue = String(data.get("queue"));
       const answer = await post(page, queue, "push", { work: data.get("work") });
-      element.reset();
       toast(`Pushed task ${answer.Pushed}`);
-      if (queue === name) await refresh();
+      // The task is stored whether or not the list can be read. The next poll reports a failure.
+      if (queue === name) refresh().catch(() => {});
       else page.go({ name: queue });
     },
 
@@ -171,7 +171,7 @@ function queueChooser(page, current, queues) {
 function pushForm(name, actions) {
   const common = { required: true, autocomplete: "off" };
   return form(
-    { class: "row labelled", submit: actions.push },
+    { class: "row labelled", submit: actions.push, entry: "work" },
     field("Queue", h("input", { ...common, name: "queue", value: name, size: 12 })),
     h("div", { class: "grow" }, field("Work", h("input", { ...common, name: "work", placeholder: "resize cat.jpg" }))),
     submitButton("Push"),

@@ -58,7 +58,7 @@ async function scan(page, path, onProgress) {
     rows.push(...answer.entries.slice(skip, end));
     if (end < answer.entries.length) return { rows, next: { cursor, skip: end } };
     if (answer.cursor === null) return { rows, next: null };
-    if (rows.length === PAGE_ROWS) return { rows, next: { cursor: answer.cursor } };
+    // A full page goes on too, since only a further row shows that there is a next one.
     cursor = answer.cursor;
     // A cursor is a hash of 64 bits, and a scan goes through them in order.
     onProgress(rows, Number(cursor) / 2 ** 64);
@@ -209,7 +209,7 @@ async function showRow(page, keyspace, key) {
     const expiry = expiresMs[index] ? `expires_ms=${expiresMs[index]}` : "ttl=never";
     await page.request(`${replacing}&${expiry}`, { method: "PUT", body });
     toast("Saved");
-    if (!page.signal.aborted) page.reload();
+    if (!page.signal.aborted) await page.reload();
   };
   const remove = async () => {
     await page.request(replacing, { method: "DELETE" });
@@ -229,9 +229,9 @@ async function showRow(page, keyspace, key) {
       [values.length > 1 ? `Sibling ${index + 1}` : "Value", h("small", null, about(bytes, ttlMs[index]))],
       valueEditor({
         name: visible(key),
-        version: replacing,
         bytes,
         save: mayWrite ? (body) => save(body, index) : null,
+        isFinal: values.length > 1,
       }),
     ),
   );
