@@ -1,4 +1,4 @@
-//! Access to users and roles for the etcd API.
+//! Access to users and roles for the etcd API, and for other changes that depend on the current rights.
 
 use std::sync::Arc;
 
@@ -6,13 +6,16 @@ use bytes::Bytes;
 use synod_consensus::Refusal;
 use synod_http::{Accounts, Pending};
 use synod_io::task::spawn_blocking;
-use synod_rights::{Batch, Change, Command, Digest, Password, Response};
+use synod_rights::{Batch, Change, Command, Digest, Password, Response, Rights};
 use synod_runtime::Outcome;
 use tokio::sync::{Semaphore, watch};
 
 use crate::keeper::Keeper;
 use crate::routes::{Group, catch_up};
-use crate::secrets;
+use crate::{Published, secrets};
+
+/// Maximum number of proposals for one new role, while other changes keep coming first.
+const MAX_PROPOSALS: usize = 16;
 
 pub(crate) struct GroupAccounts {
     group: Group,
@@ -29,6 +32,37 @@ impl GroupAccounts {
         keeper: Option<Arc<Keeper>>,
     ) -> Self {
         Self { group, enforced, hashing: Semaphore::new(1).into(), keeper }
+    }
+
+    /// Applies `grant` only if `role` does not exist. A batch holds for one revision of the rights,
+    /// so no other change comes between the check and the grant.
+    pub(crate) async fn add_role(&self, role: &str, grant: &Command) -> Outcome<Response> {
+        let mut refused = None;
+        for _ in 0..MAX_PROPOSALS {
+            let Some(rights) = self.current_rights().await else { break };
+            if rights.role_names().any(|name| name == role) {
+                return Outcome::Done(Err(format!("the role {role:?} exists already")));
+            }
+            // A refusal that no other change has caused is final.
+            let revision = rights.revision();
+            if let Some((_, why)) = refused.take_if(|(tried, _)| *tried == revision) {
+                return Outcome::Done(Err(why));
+            }
+
+            // Plain commands raise the revision only after the first batch, so that one is empty.
+            let changes = Vec::from_iter((revision > 0).then(|| Change::Command(grant.clone())));
+            match self.change(&Batch { revision, changes }).await {
+                Outcome::Done(Ok(())) if revision == 0 => {}
+                Outcome::Done(Err(why)) => refused = Some((revision, why)),
+                outcome => return outcome,
+            }
+        }
+        Outcome::Refused(Refusal::Busy)
+    }
+
+    /// The rights with all changes that were committed before; `None` without a leader.
+    async fn current_rights(&self) -> Option<Rights> {
+        if catch_up(&self.group).await { self.group.look(Published::rights).await } else { None }
     }
 }
 

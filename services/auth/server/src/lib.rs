@@ -7,6 +7,7 @@
 //! | route | needs | body | answers |
 //! |---|---|---|---|
 //! | `POST /auth/change` | `admin` on `auth`; to change one's own password, that password | a [`Command`](synod_rights::Command) | `{"Ok": null}`, or `{"Err": "why"}` |
+//! | `POST /auth/change?new_role` | `admin` on `auth` | a grant, which is refused if its role exists | the same |
 //! | `POST /auth/list` | `read` on `auth` | | a [`Listing`](synod_rights::Listing), linearizably |
 //! | `POST /auth/me` | to be a user | | the caller's name and permissions, once this node has all changes |
 //! | `POST /auth/secret` | `admin` on `auth` | `{"password": TEXT}`, or `"token"` | the password's hash, or a new token and its digest, for the console |

@@ -11,6 +11,13 @@ import { hint, icon, iconButton, inform, output, table, toDatum, toast, visible 
 
 const DAY_S = 86_400;
 const KINDS = ["read", "read, write", "read, write, watch", "write", "watch", "admin"];
+const AT_ONCE = "This takes effect at once, also for open connections.";
+/** The labels name the flags of `synod users remove`, as the node's refusal does. */
+const APP_CHOICES = {
+  refuse: "Do not remove the user",
+  keep: "Keep them, with me as their owner (--keep-apps)",
+  stop: "Stop them (--stop-apps)",
+};
 
 /** @param {Page} page */
 export default async function (page) {
@@ -44,11 +51,14 @@ export default async function (page) {
 /** @param {Page} page */
 const isAdmin = (page) => page.may("admin", "");
 
-/** @param {Page} page @param {object} command @param {string} confirmation */
-async function change(page, command, confirmation) {
+/** A change that the rights do not allow. */
+class Refusal extends Error {}
+
+/** @param {Page} page @param {object} command @param {string} confirmation @param {"" | "?new_role" | "?stop_apps"} query */
+async function change(page, command, confirmation, query = "") {
   /** @type {{Err?: string}} */
-  const answer = await page.json("/auth/change", { json: command });
-  if (answer.Err) throw new Error(`${answer.Err}; nothing was changed`);
+  const answer = await page.json(`/auth/change${query}`, { json: command });
+  if (answer.Err) throw new Refusal(`${answer.Err}; nothing was changed`);
   toast(confirmation);
 }
 
@@ -70,9 +80,29 @@ async function reloadAfter(page, isChanged) {
  */
 function removeButton(page, symbol, what, command) {
   const submit = () => change(page, command, `Removed ${what}`);
-  const text = () => h("p", null, "This takes effect at once, also for open connections.");
-  const confirm = () => reloadAfter(page, confirmDanger(`Remove ${what}?`, "Remove", submit, text()));
+  const confirm = () => reloadAfter(page, confirmDanger(`Remove ${what}?`, "Remove", submit, h("p", null, AT_ONCE)));
   return isAdmin(page) && iconButton(symbol, `Remove ${what}`, confirm);
+}
+
+/** @param {Page} page @param {string} user */
+function removeUser(page, user) {
+  const submit = async (/** @type {FormData} */ data) => {
+    const apps = data.get("apps");
+    const remove = () =>
+      change(page, { remove_user: user }, `Removed the user ${user}`, apps === "stop" ? "?stop_apps" : "");
+    // The removal is tried first, because the cluster may have no tasks, or the caller no right to them.
+    await remove().catch(async (error) => {
+      if (apps !== "keep" || !(error instanceof Refusal)) throw error;
+      await page.request("/tasks/adopt", { json: { user } });
+      await remove();
+    });
+  };
+  const options = Object.entries(APP_CHOICES).map(([value, label]) => h("option", { value }, label));
+  const body = [h("p", null, AT_ONCE), field("If the user has running apps", h("select", { name: "apps" }, options))];
+  return reloadAfter(
+    page,
+    dialog({ title: `Remove the user ${user}?`, action: "Remove", kind: "danger", submit }, body),
+  );
 }
 
 /** @param {Page} page @param {string} label @param {() => Promise<unknown>} add */
@@ -100,6 +130,7 @@ function userCells(page, name, user, allRoles) {
   const setButton = () => button(user.has_password ? "Change" : "Set", () => setPassword(page, name), "quiet");
   const passwordCell = () =>
     h("div", { class: "row" }, user.has_password ? "Yes" : "None", isAdmin(page) && setButton());
+  const remove = iconButton("trash", `Remove the user ${name}`, () => removeUser(page, name));
   const tokenCell = () =>
     tags(
       user.tokens.map(tokenTag),
@@ -125,7 +156,7 @@ function userCells(page, name, user, allRoles) {
     ],
     passwordCell(),
     tokenCell(),
-    h("div", { class: "row end" }, !isRoot && removeButton(page, "trash", `the user ${name}`, { remove_user: name })),
+    h("div", { class: "row end" }, !isRoot && isAdmin(page) && remove),
   ];
 }
 
@@ -253,7 +284,7 @@ function grant(page, role) {
     const permissions = String(data.get("kinds"))
       .split(", ")
       .map((kind) => ({ kind, service, prefix }));
-    return change(page, { grant: [name, permissions] }, `Granted to ${name}`);
+    return change(page, { grant: [name, permissions] }, `Granted to ${name}`, role === null ? "?new_role" : "");
   };
   const fields = [
     role === null && field("Name", input("role")),

@@ -31,6 +31,11 @@ impl Published {
         self.enforced.subscribe()
     }
 
+    /// The applied rights, whether or not they are published.
+    pub(crate) fn rights(&self) -> Rights {
+        self.rights.clone()
+    }
+
     /// Starts publishing. Must not be called while the node replays its log, when the rights are
     /// outdated.
     pub(crate) fn open(&self) {

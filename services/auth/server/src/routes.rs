@@ -30,6 +30,7 @@ const MAX_BYTES: usize = 256 << 10;
 /// Pause between attempts to catch up.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+const UNKNOWN: &str = "the change may or may not take effect";
 
 /// The names of the program's services.
 type Services = Arc<[&'static str]>;
@@ -45,11 +46,12 @@ pub(crate) fn shown(
     keeper: Option<Arc<Keeper>>,
 ) -> Hosted {
     let mut guard = Guard::new(rights);
-    guard.accounts = Some(Arc::new(GroupAccounts::new(group.clone(), enforced, keeper.clone())));
+    let accounts = Arc::new(GroupAccounts::new(group.clone(), enforced, keeper.clone()));
+    guard.accounts = Some(accounts.clone());
 
     tokio::spawn(open(group.clone()));
     let calls = Calls::new(group.clone());
-    let audited = from_fn_with_state((Services::from(services), keeper.clone()), change);
+    let audited = from_fn_with_state((Services::from(services), accounts, keeper.clone()), change);
     let service = JsonService::new(AUTH, group.clone(), ())
         .route("/change", calls.write(|command: Command| command).layer(audited))
         .route("/list", calls.read(|(): ()| ()))
@@ -147,14 +149,31 @@ fn check(command: &Command, services: &[&'static str]) -> Result<(), ErrorMessag
     }
 }
 
+fn answer(response: &synod_rights::Response) -> Response {
+    ([(CONTENT_TYPE, "application/json")], format!("{}\n", json!(response))).into_response()
+}
+
 /// The answer to a change that is not proposed, in the form of the state machine's own refusals.
 fn refusal(why: &str) -> Response {
-    ([(CONTENT_TYPE, "application/json")], format!("{}\n", json!({ "Err": why }))).into_response()
+    answer(&Err(why.into()))
+}
+
+/// Answers a grant that must create its role, and may not widen an existing one.
+async fn add_role(accounts: &GroupAccounts, command: &Command) -> Response {
+    let Command::Grant(role, _) = command else { return refusal("new_role needs a grant") };
+    match accounts.add_role(role, command).await {
+        Outcome::Done(response) => answer(&response),
+        Outcome::Refused(_) => refuse(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "the rights cannot be changed now; nothing was changed",
+        ),
+        Outcome::Unknown => refuse(StatusCode::GATEWAY_TIMEOUT, UNKNOWN),
+    }
 }
 
 /// Checks a change, and leaves a line in the audit log of the node that was asked.
 async fn change(
-    State((services, keeper)): State<(Services, Option<Arc<Keeper>>)>,
+    State((services, accounts, keeper)): State<(Services, Arc<GroupAccounts>, Option<Arc<Keeper>>)>,
     Extension(mut caller): Extension<Caller>,
     request: Request,
     next: Next,
@@ -182,7 +201,8 @@ async fn change(
     // A follower of 0.1.5 forwards under its own identity.
     let is_forwarded = (caller.is_forwarded() || caller.is_trusted_as_node())
         && head.headers.contains_key("synod-forwarded");
-    let command = command.filter(|_| !is_forwarded);
+    let is_new_role = head.uri.query() == Some("new_role");
+    let command = command.filter(|_| is_new_role || !is_forwarded);
     if let (Some(Command::RemoveUser(user)), Some(keeper)) = (&command, &keeper)
         && head.uri.query() != Some("stop_apps")
         && let Err(why) = check_removal(keeper, user).await
@@ -193,7 +213,9 @@ async fn change(
     let Some(command) = command else { return next.run(request).await };
     // A separate task writes the audit line even if the caller disconnects.
     let change = tokio::spawn(async move {
-        let (head, body) = next.run(request).await.into_parts();
+        let response =
+            if is_new_role { add_role(&accounts, &command).await } else { next.run(request).await };
+        let (head, body) = response.into_parts();
         let body = to_bytes(body, MAX_BYTES).await.unwrap_or_default();
         let outcome = match serde_json::from_slice::<synod_rights::Response>(&body) {
             Ok(Ok(())) => "changed",
@@ -208,7 +230,5 @@ async fn change(
         }
         Response::from_parts(head, body.into())
     });
-    change.await.unwrap_or_else(|_| {
-        refuse(StatusCode::GATEWAY_TIMEOUT, "the change may or may not take effect")
-    })
+    change.await.unwrap_or_else(|_| refuse(StatusCode::GATEWAY_TIMEOUT, UNKNOWN))
 }
