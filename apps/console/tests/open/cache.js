@@ -19,4 +19,6 @@ export default async function ({ page, cluster }) {
   await page.getByRole("heading").getByRole("link", { name: "Cache" }).click();
   await page.getByText("4 keys").waitFor();
   await page.getByRole("row", { name: "d 1 String" }).waitFor();
+  await page.getByRole("combobox", { name: "Type" }).selectOption("List");
+  await page.getByText("No matching keys").waitFor();
 }

@@ -44,11 +44,12 @@ export default async function ({ page, cluster }) {
 
   await open("");
   await page.getByRole("searchbox", { name: "Search all keys" }).waitFor();
+  await row(/^bulk: 20,000 keys/);
   await search(page, "app:");
   await row("app:text <b>bold</b> String 11 B in 2 h");
   await row("app:list 60 items List");
   await checkAccessibility(page);
-  await search(page, "*");
+  await search(page, "*\\*");
   await page.getByText("1 key", { exact: true }).waitFor();
   await page.getByRole("link", { name: "app:\\xff*" }).click();
   await page.getByText("000000 00 01 02").waitFor();

@@ -1,14 +1,19 @@
-// The keys in the console's pages of both modes: a list with a search. Their data comes from `/NAME/read`.
+// The keys in the console's pages of both modes: folders and a search. Their data comes from `/NAME/read`.
 
 import { KeyBrowser, badge, button, card, dialog, empty, failure, field, formatBytes } from "/console/kit.js";
 import { formatDuration, h, header, hint, keyOf, keyParams, meter, pager, plural } from "/console/kit.js";
 import { startCell, table, toBytes, toDatum } from "/console/kit.js";
-import { NeedsPassword, TYPES, asText, read, showKey } from "./cache-values.js";
+import { NeedsPassword, TYPES, asText, isTooLarge, read, showKey } from "./cache-values.js";
 
 /** @typedef {import("/console/kit.js").Page} Page */
 /** @typedef {import("./cache-values.js").Command} Command */
 
-const PAGE_KEYS = 50;
+/** @typedef {{name: Uint8Array, keys?: number}} Row A key, or a folder with the number of its keys. */
+
+const PAGE_ROWS = 50;
+/** The most keys that one page sorts into folders. Keys have no order, so each name must be fetched. */
+const MAX_GROUPED_KEYS = 50_000;
+const SEPARATOR = ":";
 /** The most keys that one `SCAN` examines. Other clients' commands run between two calls. */
 const MAX_SCAN_COUNT = 5000;
 /** A cursor of `SCAN` ends with a slot, and a scan goes through the slots in order. */
@@ -26,7 +31,8 @@ const COLUMNS = [
 
 /** @param {Page} page @param {string} title */
 export async function showKeys(page, title) {
-  const browser = new KeyBrowser(page, { title, separator: ":", scope: { db: page.params.get("db") } });
+  const scope = { db: page.params.get("db"), type: page.params.get("type") };
+  const browser = new KeyBrowser(page, { title, separator: SEPARATOR, scope });
   // Redis allows the empty key.
   const key = keyOf(page.params) ?? page.params.get("key");
   try {
@@ -61,28 +67,38 @@ function passwordCard(page) {
 async function showList(page, browser) {
   const { prefix, text, here } = browser;
   const [info] = await read(page, [["INFO", "keyspace"]]);
-  const actions = () => [databaseChooser(page, asText(info)), statusLink(page)];
+  const actions = () => [databaseChooser(page, asText(info)), typeChooser(page, browser), statusLink(page)];
 
   // Before a long search ends, the page shows how far it is, and what it has found.
-  const drawProgress = (/** @type {Uint8Array[]} */ keys, /** @type {number} */ fraction) => {
-    const rows = keys.map((key) => [nameCell(browser, key)]);
+  const drawProgress = (/** @type {Row[]} */ found, /** @type {number} */ fraction) => {
+    const rows = found.map((row) => [nameCell(browser, row)]);
     const progress = meter(fraction, `Searched ${Math.floor(100 * fraction)} % of the keys`);
     browser.show(actions(), card(null, rows.length > 0 && table(["Key"], rows), progress));
   };
-  const pattern = [...literal(prefix), ...(text ? [...toBytes("*"), ...literal(text)] : []), ...toBytes("*")];
-  const { keys, next } = await scan(page, Uint8Array.from(pattern), drawProgress);
-
-  keys.sort((one, other) => asText(one).localeCompare(asText(other), "en", { numeric: true }));
-  const cells = await describe(page, keys);
-  const rows = keys.map((key) => [nameCell(browser, key), ...(cells.get(key) ?? [null, null, null, null])]);
+  const { found, next } = await scan(page, browser, drawProgress);
   const first = page.params.has("cursor") ? page.link(here) : null;
+  const isPaged = Boolean(first || next);
+
+  found.sort((one, other) => asText(one.name).localeCompare(asText(other.name), "en", { numeric: true }));
+  const [folders, keys] = [found.filter((row) => row.keys), found.filter((row) => !row.keys)];
+  const cells = await describe(
+    page,
+    keys.map(({ name }) => name),
+  );
+  const size = (/** @type {Row} */ { keys = 0 }) =>
+    h("span", { class: "clip muted" }, isPaged && "at least ", plural(keys, "key"));
+  const rows = [
+    ...folders.map((row) => [nameCell(browser, row), size(row), null, null, null]),
+    ...keys.map((row) => [nameCell(browser, row), ...(cells.get(row.name) ?? [null, null, null, null])]),
+  ];
   const none =
-    prefix || text || first
-      ? empty("No matching keys")
+    prefix || text || first || page.params.has("type")
+      ? empty("No matching keys", text && "A search finds part of a name, or whole names by a pattern such as user:*.")
       : empty("No keys yet", "Create one in a terminal:", `synod ${page.name} set greeting hello`);
-  const summary = plural(keys.length, "key") + (first || next ? " on this page. The pages are in no order." : "");
+  const counts = [folders.length > 0 && plural(folders.length, "folder"), plural(keys.length, "key")];
+  const summary = counts.filter(Boolean).join(" and ") + (isPaged ? " on this page. The pages are in no order." : "");
   const links = pager(summary, first, next && page.link({ ...here, ...next }));
-  const isUsed = keys.length > 0 || Boolean(first);
+  const isUsed = rows.length > 0 || Boolean(first);
   browser.show(
     actions(),
     card(null, table(COLUMNS, rows, none), isUsed && links),
@@ -90,10 +106,26 @@ async function showList(page, browser) {
   );
 }
 
-/** @param {KeyBrowser} browser @param {Uint8Array} key */
-function nameCell(browser, key) {
-  const name = toDatum(key);
-  return browser.nameCell(name, keyParams(name), "key");
+/** @param {KeyBrowser} browser @param {Row} row */
+function nameCell(browser, row) {
+  const name = toDatum(row.name);
+  return row.keys
+    ? browser.nameCell(name, browser.paramsOf(name), "folder")
+    : browser.nameCell(name, keyParams(name), "key");
+}
+
+/**
+ * The glob pattern for the listed keys. A search with a special character is a pattern itself, and
+ * any other is a part of the name.
+ * @param {KeyBrowser} browser
+ */
+function patternOf({ prefix, text }) {
+  let rest = text ? `*${text}*` : "*";
+  if (text && /[\\*?[]/.test(text)) {
+    // A pattern may spell the open folder out, or start below it.
+    rest = typeof prefix === "string" && text.startsWith(prefix) ? text.slice(prefix.length) : text;
+  }
+  return Uint8Array.from([...literal(prefix), ...toBytes(rest)]);
 }
 
 /**
@@ -117,30 +149,59 @@ function databaseChooser(page, info) {
   return h("select", { "aria-label": "Database", "data-key": current, onchange }, options);
 }
 
-/**
- * Collects one page of keys. A call of `SCAN` may return any number of them, so a position is that
- * call's cursor and count, and a number of keys to skip.
- * @param {Page} page
- * @param {Uint8Array} pattern
- * @param {(keys: Uint8Array[], fraction: number) => void} onProgress
- */
-async function scan(page, pattern, onProgress) {
-  /** @type {Uint8Array[]} */
-  const keys = [];
-  let cursor = page.params.get("cursor") ?? "0";
-  let count = Math.min(Number(page.params.get("count")) || PAGE_KEYS, MAX_SCAN_COUNT);
-  for (let skip = Number(page.params.get("skip")); ; skip = 0) {
-    const [[following, found]] = await read(page, [["SCAN", cursor, "MATCH", pattern, "COUNT", count]]);
-    const end = skip + PAGE_KEYS - keys.length;
-    keys.push(...found.slice(skip, end));
-    if (end < found.length) return { keys, next: { cursor, count, skip: end } };
+/** @param {Page} page @param {KeyBrowser} browser */
+function typeChooser(page, { here }) {
+  const current = page.params.get("type");
+  const onchange = (/** @type {Event} */ event) =>
+    page.go({ ...here, type: /** @type {HTMLSelectElement} */ (event.target).value || null });
+  const options = [...TYPES].map(([value, { title }]) => h("option", { value, selected: value === current }, title));
+  const all = h("option", { value: "" }, "All types");
+  return h("select", { "aria-label": "Type", "data-key": current, onchange }, all, options);
+}
 
-    cursor = asText(following);
-    if (cursor === "0") return { keys, next: null };
-    if (keys.length === PAGE_KEYS) return { keys, next: { cursor, count } };
-    // Few keys match, so the calls may examine more without a large reply.
-    if (found.length < PAGE_KEYS) count = Math.min(2 * count, MAX_SCAN_COUNT);
-    if (count === MAX_SCAN_COUNT) onProgress(keys, (Number(cursor) % SLOTS) / SLOTS);
+/**
+ * Collects one page of keys and, unless the user searches, of folders. A call of `SCAN` may return any
+ * number of keys, so a position is that call's cursor and count, and a number of keys to skip.
+ * @param {Page} page
+ * @param {KeyBrowser} browser
+ * @param {(found: Row[], fraction: number) => void} onProgress
+ */
+async function scan(page, browser, onProgress) {
+  const type = page.params.get("type");
+  const filters = ["MATCH", patternOf(browser), ...(type ? ["TYPE", type] : [])];
+  const prefixBytes = toBytes(browser.prefix).length;
+  /** @type {Map<string, Row>} */
+  const rows = new Map();
+  let cursor = page.params.get("cursor") ?? "0";
+  let maxCount = MAX_SCAN_COUNT;
+  let count = Math.min(Number(page.params.get("count")) || PAGE_ROWS, maxCount);
+  let skip = Number(page.params.get("skip"));
+  for (let grouped = 0; ;) {
+    const replies = await read(page, [["SCAN", cursor, ...filters, "COUNT", count]]).catch((error) =>
+      count > 1 && isTooLarge(error) ? null : Promise.reject(error),
+    );
+    if (!replies) {
+      // The node refuses a large reply, so long names are read fewer at a time.
+      count = maxCount = Math.ceil(count / 8);
+      continue;
+    }
+
+    const [[following, keys]] = replies;
+    for (; skip < keys.length; skip++) {
+      const end = browser.text ? 0 : keys[skip].indexOf(SEPARATOR.charCodeAt(0), prefixBytes) + 1;
+      const name = end > 0 ? keys[skip].subarray(0, end) : keys[skip];
+      const id = String(name);
+      // Only a key that does not fit shows that there is a next page.
+      if ((rows.size === PAGE_ROWS && !rows.has(id)) || grouped++ === MAX_GROUPED_KEYS)
+        return { found: [...rows.values()], next: { cursor, count, skip } };
+      rows.set(id, end > 0 ? { name, keys: (rows.get(id)?.keys ?? 0) + 1 } : { name });
+    }
+
+    [cursor, skip] = [asText(following), 0];
+    if (cursor === "0") return { found: [...rows.values()], next: null };
+    // Few keys match, or most are in folders, so the calls may examine more.
+    count = Math.min(2 * count, maxCount);
+    if (count === maxCount) onProgress([...rows.values()], (Number(cursor) % SLOTS) / SLOTS);
   }
 }
 

@@ -76,7 +76,7 @@ function pairs(flat) {
 }
 
 /** @param {unknown} error */
-const isTooLarge = (error) => error instanceof RequestError && error.status === TOO_LARGE;
+export const isTooLarge = (error) => error instanceof RequestError && error.status === TOO_LARGE;
 const tooLargeCell = () => h("span", { class: "clip muted" }, "Above 2 MiB. Read it with a client of Redis.");
 
 /**
@@ -199,6 +199,10 @@ export async function showKey(page, browser, name) {
       .fetch(page, key, from, count)
       .catch((error) => (count > 1 && isTooLarge(error) ? null : Promise.reject(error)));
   }
+  // A full page may be the last one. An element that is too large to read counts as a further one.
+  const further = elements.next && (await type.fetch(page, key, elements.next, 1).catch(() => null));
+  if (further && further.rows.length === 0 && further.next === null) elements.next = null;
+
   const link = (/** @type {string | null} */ from) =>
     page.link({ db: page.params.get("db"), ...keyParams(name), from });
   const links = pager(plural(length, ...type.unit), from && link(null), elements.next && link(elements.next));
