@@ -1,26 +1,8 @@
 // The console's page of the service `jobs`: running jobs, the history, and the workers.
 
-import {
-  badge,
-  button,
-  card,
-  crumbs,
-  dialog,
-  empty,
-  facts,
-  formatBytes,
-  formatCount,
-  formatDuration,
-  formatTime,
-  h,
-  header,
-  meter,
-  notice,
-  stack,
-  stats,
-  table,
-  toast,
-} from "/console/kit.js";
+import { MAX_PREVIEW_BYTES, badge, button, card, crumbs, dialog, empty, facts, formatBytes } from "/console/kit.js";
+import { formatCount, formatDuration, formatTime, h, header, meter, notice, plural, preview } from "/console/kit.js";
+import { stack, stats, table, toast } from "/console/kit.js";
 
 /** @typedef {import("/console/kit.js").Page} Page */
 /** @typedef {{tasks: number, done: number, bytes: number, bytes_done: number}} Tally */
@@ -45,14 +27,22 @@ import {
  * @property {number} output_bytes
  * @property {boolean} is_released
  */
+/** @typedef {{start: Uint8Array, totalBytes: number, files: number}} Result */
 /** @typedef {{name: string, address: string, slots: number, running: number, is_full: boolean, is_draining: boolean}} Worker */
 
 const TONES = /** @type {const} */ ({ running: "info", done: "good", failed: "bad", cancelled: "idle" });
+/** An input in this cluster's file system, in a job's description: `CODE on INPUT, INPUT`. */
+const INPUT = /(?<= on |, )(synod:\/\/\/.*?)(?=, |$)/;
+const MAX_PREVIEW_FILES = 100;
 
 /** @param {Page} page */
 export default async function (page) {
   const id = page.params.get("id");
-  await page.poll(1000, () => (id === null ? showAll(page) : showJob(page, Number(id))));
+  /** @type {Promise<Result | null> | undefined} */
+  let result;
+  // The result is read once. It may have been deleted, or the user may not read it.
+  const resultIn = (/** @type {string} */ folder) => (result ??= readResult(page, folder).catch(() => null));
+  await page.poll(1000, () => (id === null ? showAll(page) : showJob(page, Number(id), resultIn)));
 }
 
 /** A description begins with the job's code, and ends with its input. @param {string} text */
@@ -123,8 +113,9 @@ function workerTable(workers) {
 /**
  * @param {Page} page
  * @param {number} id
+ * @param {(folder: string) => Promise<Result | null>} resultIn
  */
-async function showJob(page, id) {
+async function showJob(page, id, resultIn) {
   /** @type {[Job[], {attempt: string, text: number[]}[]]} */
   const [[job], logs] = await Promise.all([
     page.json("/jobs/status", { json: { job: id } }),
@@ -154,10 +145,12 @@ async function showJob(page, id) {
     meter(attempt.percent / 100, `${attempt.percent} %`),
     formatDuration(attempt.elapsed_ms),
   ]);
+  const joined = job.stage === "done" && job.paths.target !== null && (await resultIn(job.paths.target));
   page.show(
     header(title, canCancel ? button(`${verb} job`, confirm, "danger") : null),
     job.why === null ? null : notice("bad", job.why),
-    card(null, h("code", null, job.what), summary(job)),
+    card(null, h("code", null, withLinks(job.what)), summary(job)),
+    joined && resultCard(joined),
     listing("Running attempts", ["Attempt", "Progress", "Time"], attempts),
     listing(
       "Failed attempts",
@@ -195,8 +188,48 @@ function result({ stage, output, output_bytes, paths: { target } }) {
   const size = stage === "done" && formatBytes(output_bytes);
   if (target === null)
     return stack(output ?? "Standard output", [size && `${size}, `, "on the machine that submitted the job"]);
-  const href = `#/fs?${new URLSearchParams({ path: target })}`;
-  return stack(size ? h("a", { href }, target) : target, size);
+  return stack(size ? fileLink(target, target) : target, size);
+}
+
+/** @param {string} path @param {string} text */
+function fileLink(path, text) {
+  return h("a", { href: `#/fs?${new URLSearchParams({ path })}` }, text);
+}
+
+/** A job's description, with links to its inputs. A pattern leads to the folder above it. @param {string} what */
+function withLinks(what) {
+  const pathOf = (/** @type {string} */ input) => input.slice("synod://".length).replace(/[^/]*[*?[{].*/, "");
+  return what.split(INPUT).map((part, index) => (index % 2 === 1 ? fileLink(pathOf(part), part) : part));
+}
+
+/**
+ * Reads the start of a result. Each reduce task has written one file of it.
+ * @param {Page} page
+ * @param {string} folder
+ * @returns {Promise<Result>}
+ */
+async function readResult(page, folder) {
+  /** @param {string} path @param {string} query */
+  const url = (path, query) => `/webhdfs/v1${path.split("/").map(encodeURIComponent).join("/")}?${query}`;
+  /** @type {{FileStatuses: {FileStatus: {pathSuffix: string, length: number}[]}}} */
+  const { FileStatuses } = await page.json(url(folder, "op=LISTSTATUS"));
+  const files = FileStatuses.FileStatus.filter(({ pathSuffix }) => /^(mr-out|part)-/.test(pathSuffix));
+  files.sort((one, other) => one.pathSuffix.localeCompare(other.pathSuffix, "en", { numeric: true }));
+
+  let start = new Blob();
+  for (const { pathSuffix } of files.filter(({ length }) => length > 0).slice(0, MAX_PREVIEW_FILES)) {
+    if (start.size === MAX_PREVIEW_BYTES) break;
+    const query = `op=OPEN&data=true&length=${MAX_PREVIEW_BYTES - start.size}`;
+    start = new Blob([start, await (await page.request(url(`${folder}/${pathSuffix}`, query))).blob()]);
+  }
+  const totalBytes = files.reduce((sum, { length }) => sum + length, 0);
+  return { start: new Uint8Array(await start.arrayBuffer()), totalBytes, files: files.length };
+}
+
+/** @param {Result} result */
+function resultCard({ start, totalBytes, files }) {
+  const title = ["Result", h("small", null, `${plural(files, "file")} in order`)];
+  return card(title, preview(start, totalBytes, "The files of the output have the rest."));
 }
 
 /** @param {Job} job */

@@ -49,7 +49,7 @@ import { Log } from "./tasks-log.js";
 /** @typedef {{id: string, name: string, roles: string[], connected: boolean, offers: number}} Framework */
 /** @typedef {{name: string, weight: number, share: number, held: Resources, quota: Resources | null}} Role */
 /** @typedef {{apps: App[], tasks: Task[], more_tasks: number}} Selection */
-/** @typedef {Selection & {agents: Agent[], frameworks: Framework[], roles: Role[]}} Overview */
+/** @typedef {Selection & {agents: Agent[], frameworks: Framework[], roles: Role[], is_partial?: boolean}} Overview */
 
 const REFRESH_MS = 1500;
 const MAX_ROWS = 100;
@@ -159,9 +159,6 @@ async function showAll(page) {
   /** @type {Overview} */
   const overview = await page.json("/tasks/overview");
   const { agents, apps, tasks, frameworks, roles } = overview;
-  const connected = agents.filter((agent) => agent.state === "connected");
-  /** @param {"used" | "total"} part @param {"cpus" | "mem"} name */
-  const sum = (part, name) => connected.reduce((total, agent) => total + (agent[part][name] ?? 0), 0);
   const appCells = (/** @type {App} */ app) => [
     h("a", { href: page.link({ app: app.name }) }, app.name),
     appState(app, tasks),
@@ -179,22 +176,32 @@ async function showAll(page) {
   const liveFirst = apps.toSorted((a, b) => Number(a.is_over) - Number(b.is_over));
   page.show(
     header("Tasks", page.may("write") && button([icon("plus"), "Run an app"], () => runApp(page), "primary")),
-    stats([
-      [
-        "Live tasks",
-        connected.reduce((total, agent) => total + agent.tasks, 0),
-        `in ${plural(apps.filter((app) => !app.is_over).length, "app")}`,
-      ],
-      ["Agents", connected.length, `of ${agents.length} connected`],
-      ["CPUs reserved", cores(sum("used", "cpus")), `of ${cores(sum("total", "cpus"))}`],
-      ["Memory reserved", memory(sum("used", "mem")), `of ${memory(sum("total", "mem"))}`],
-    ]),
+    totals(overview),
     card("Apps", shortTable(["App", "State", wide("Version"), wide("Instances"), ""], liveFirst, appCells, noApps)),
     current.length > 0 && taskCard(page, { ...overview, tasks: current }),
-    agentCard(page, agents),
+    overview.is_partial
+      ? notice("idle", "Agents and other users' apps need the permission ", h("code", null, "read tasks"), ".")
+      : agentCard(page, agents),
     frameworks.length > 0 && frameworkCard(frameworks),
     (roles.length > 1 || frameworks.length > 0) && roleCard(roles),
   );
+}
+
+/** @param {Overview} overview */
+function totals({ agents, apps, is_partial }) {
+  const inApps = `in ${plural(apps.filter((app) => !app.is_over).length, "app")}`;
+  // A user who may read only some apps is told nothing about agents.
+  if (is_partial) return stats([["Live tasks", apps.reduce((total, app) => total + app.tasks, 0), inApps]]);
+
+  const connected = agents.filter((agent) => agent.state === "connected");
+  /** @param {"used" | "total"} part @param {"cpus" | "mem"} name */
+  const sum = (part, name) => connected.reduce((total, agent) => total + (agent[part][name] ?? 0), 0);
+  return stats([
+    ["Live tasks", connected.reduce((total, agent) => total + agent.tasks, 0), inApps],
+    ["Agents", connected.length, `of ${agents.length} connected`],
+    ["CPUs reserved", cores(sum("used", "cpus")), `of ${cores(sum("total", "cpus"))}`],
+    ["Memory reserved", memory(sum("used", "mem")), `of ${memory(sum("total", "mem"))}`],
+  ]);
 }
 
 /** @param {Page} page @param {Selection} selection */
@@ -349,7 +356,9 @@ function followTask(page, id) {
     const { tasks } = await page.json(`/tasks/overview?name=${encodeURIComponent(id)}`);
     const container = page.params.get("container");
     const task = tasks.find((task) => !container || task.container === container);
-    const title = crumbs([["Tasks", page.link()], [id]]);
+    /** @type {[string, string][]} */
+    const app = task && isOfApp(task) ? [[task.name, page.link({ app: task.name })]] : [];
+    const title = crumbs([["Tasks", page.link()], ...app, [id]]);
     if (!task)
       return page.show(
         header(title),

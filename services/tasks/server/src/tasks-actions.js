@@ -66,8 +66,18 @@ export function appActions(page, { name, instances, is_over, rollout, generation
       { title: `Restart ${name}?`, action: "Restart", submit: submitRestart },
       h("p", null, "Its tasks are replaced, a few at a time. A periodic app runs now."),
     );
+  const submitDelete = async () => {
+    await page.request("/tasks/delete", { json: { name } });
+    toast(`Deleted ${name}`);
+    page.go();
+  };
+  const remove = () =>
+    dialog(
+      { title: `Delete ${name}?`, action: "Delete", kind: "danger", submit: submitDelete },
+      h("p", null, "Its definition, versions and uploaded files are removed. Its volumes stay."),
+    );
   return [
-    !is_over && button("Stop", stop, kind ?? "danger"),
+    is_over ? button("Delete", remove, kind ?? "danger") : button("Stop", stop, kind ?? "danger"),
     !kind && !is_over && rollout?.can_roll_back && button("Roll back", rollBack),
     !kind && !is_over && generation !== undefined && button("Restart", restart),
     button("Scale", scale, kind),
@@ -91,6 +101,11 @@ export function runApp(page) {
       ports: amount("ports"),
       restart: data.get("restart") || null,
     };
+    // The master refuses the name of a running app, but would replace the definition of an ended one.
+    /** @type {{apps: App[]}} */
+    const { apps } = await page.json("/tasks/overview");
+    if (apps.some((other) => other.name === name && other.is_over))
+      throw new Error(`the app ${name} exists already; scale it to run it again, or delete it first`);
     await page.request("/tasks/run", { json: app });
     page.go({ app: name });
   };
