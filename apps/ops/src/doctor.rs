@@ -19,7 +19,7 @@ mod services;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use futures_util::future::{join, join_all};
@@ -29,6 +29,7 @@ use synod_cli::outln;
 use synod_cli::output::print_json;
 use synod_cli::target::Target;
 use synod_cli::usage::{self, Usage};
+use synod_cluster::discovery;
 use synod_engine::NodeId;
 use synod_error::ErrorMessage;
 use synod_http::rejoin::find_waiting;
@@ -87,6 +88,8 @@ struct Examined {
     without_volume: BTreeMap<u64, String>,
     /// The nodes on this machine. They are examined only if no majority is up.
     local: LocalNodes,
+    /// The directory of the cluster, if a `synod up` of this user runs it.
+    up_dir: Option<PathBuf>,
     ensemble: Ensemble,
 }
 
@@ -189,6 +192,9 @@ async fn examine(target: &Target) -> Result<Examined> {
     let survey = Survey::with_other_foundings(target).await?;
     let mut examined = Examined { survey, ..Examined::default() };
     examined.ensemble = Ensemble::of(target, &examined.survey).await;
+    let file =
+        discovery::local().into_iter().find(|file| discovery::serves(file, &target.addresses));
+    examined.up_dir = file.and_then(|file| file.parent()?.canonicalize().ok());
     let nodes = &examined.survey.nodes;
     for (node, host) in
         nodes.iter().zip(join_all(nodes.iter().map(|node| host(target, node))).await)

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use synod_cli::hosting::joined_folder;
+use synod_cli::program::shell_quote;
 use synod_engine::NodeId;
 use synod_lifecycle::{Problem, Severity};
 use synod_runtime::Founding;
@@ -42,10 +43,12 @@ pub(super) fn members(examined: &Examined) -> Vec<Finding> {
     findings
 }
 
-fn how_to_start() -> &'static str {
-    match joined_folder() {
-        Some(_) => "start it, with `synod join` on its machine",
-        None => "start it, in a local cluster with `synod up`",
+fn how_to_start(examined: &Examined) -> String {
+    match (&examined.up_dir, joined_folder()) {
+        // Without the directory, `synod up` would found another cluster wherever the reader is.
+        (Some(dir), _) => format!("start it, with `synod up --dir {}`", shell_quote(dir)),
+        (None, Some(_)) => "start it, with `synod join` on its machine".into(),
+        (None, None) => "start it, in a local cluster with `synod up`".into(),
     }
 }
 
@@ -123,13 +126,17 @@ fn member(examined: &Examined, member: &Member) -> Option<Finding> {
                 Some(damage) => {
                     Finding::problem(format!("node {id} is down: {damage}"), &no_majority(examined))
                 }
-                None => Finding::problem(what, ensemble.advice(how_to_start(), START)),
+                None => Finding::problem(what, ensemble.advice(&how_to_start(examined), START)),
             }
             .of_kind(NODE_DOWN),
             false => Finding::problem(
                 what,
                 ensemble.advice(
-                    &format!("{}; if it is lost for good, {}", how_to_start(), how_to_replace()),
+                    &format!(
+                        "{}; if it is lost for good, {}",
+                        how_to_start(examined),
+                        how_to_replace()
+                    ),
                     START,
                 ),
             )

@@ -37,6 +37,7 @@ pub async fn diagnose(addresses: Vec<String>, caller: &Caller) -> Result<Value, 
         }
     }
     let is_admin = caller.has(Kind::Admin.on(CLUSTER, Names::All));
+    examined.up_dir = examined.up_dir.filter(|_| is_admin);
     let skipped = if is_admin { &[] } else { ADMIN_CHECKS };
     Ok(json!(Report::new(&examined, skipped).checks))
 }
