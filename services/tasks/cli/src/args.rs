@@ -35,6 +35,7 @@ pub(crate) enum Command {
     ///
     /// All files are checked first. They are applied in order, until one fails.
     /// An update that fails is rolled back, and the exit code is 3.
+    /// An app with a volume stays at the failed version, and the exit code is 1.
     /// With restart = "never", the command waits for the job; exit code 1 if it fails.
     /// The file is TOML. It has `name`, `command`, and the flags of `run` as keys:
     ///

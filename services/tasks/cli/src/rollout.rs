@@ -228,6 +228,14 @@ async fn failure(master: &mut Master, app: &Value) -> Failure {
     let (name, rollout) = (text(&app["name"]), &app["rollout"]);
     let (exit, outcome) = match rollout["state"] == "failed" {
         true if app["is_over"] == true => (Exit::No, format!("applying {name} again repeats it")),
+        true if rollout["can_roll_back"] == true => (
+            Exit::No,
+            format!(
+                "apply a corrected definition, or return to version {} with `synod tasks rollback \
+                 {name}` if it can read the app's data; `synod tasks stop {name}` ends the attempts",
+                app["rollback_version"]
+            ),
+        ),
         true => (
             Exit::No,
             format!(

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::deployment::{Deployment, first_version};
 use crate::options::Extras;
-use crate::{AgentId, AppName, Json, Resources, Role, State, Status, Task, Text};
+use crate::{AgentId, AppName, Json, Resources, Role, RolloutState, State, Status, Task, Text};
 
 /// The id of the framework that runs apps.
 pub const BUILT_IN: &str = "synod";
@@ -195,11 +195,11 @@ impl App {
     }
 
     /// The number of consecutive early ends of an instance, including this task's `end`. However
-    /// long a task ran, it has ended early if it was never ready, or has crashed in a version on trial.
+    /// long a task ran, it has ended early if it was never ready, or has crashed during an update.
     pub(crate) fn failures_after(&self, slot: &Slot, end: &Status) -> u32 {
         let is_early = end.at_ms.saturating_sub(slot.since_ms) < MAX_PAUSE_MS
             || slot.phase == Phase::Starting
-            || end.is_crash() && self.is_on_trial(end.at_ms);
+            || end.is_crash() && self.is_in(RolloutState::Updating);
         if is_early && slot.phase != Phase::Stopping { slot.failures.saturating_add(1) } else { 0 }
     }
 

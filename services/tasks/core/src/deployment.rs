@@ -1,9 +1,9 @@
 //! The versions of an app, its update settings, and the state of its latest update.
 //!
 //! ```text
-//!  apply ─▶ Updating ──all instances ready──▶ Done ──crashes, rollback──▶ RollingBack ─▶ RolledBack
-//!              ├──the version fails, or rollback─────────────────────────────▲
-//!              └──it fails, and no earlier version is good──▶ Failed ──all ready──▶ Done
+//!  apply ─▶ Updating ──all instances ready──▶ Done ──rollback──▶ RollingBack ─▶ RolledBack
+//!              ├──the version fails, or rollback──────────────────────▲
+//!              └──it fails with a volume, or without a good version──▶ Failed ──all ready──▶ Done
 //! ```
 
 use alloc::format;
@@ -19,8 +19,6 @@ const MAX_APPS: usize = 1_000;
 const MAX_INSTANCES: u64 = 10_000;
 /// Upper bound for each time in [`UpdateSettings`].
 const DAY_MS: u64 = 86_400_000;
-/// Time after a complete update in which a version that keeps crashing is still rolled back.
-const TRIAL_MS: u64 = 300_000;
 
 /// The version of an app that was never updated.
 pub(crate) fn first_version() -> u32 {
@@ -95,7 +93,7 @@ pub enum RolloutState {
     RollingBack,
     /// All instances have returned to the last good version.
     RolledBack,
-    /// The version has failed, and there is no good one to return to. It is still retried.
+    /// The version has failed, and the app has a volume or no good version. It is still retried.
     Failed,
 }
 
@@ -239,22 +237,6 @@ impl App {
         (!self.is_unproven() || slots.any(Slot::is_ready)).then(|| self.definition())
     }
 
-    /// Whether crashes at this time can still fail the current version.
-    pub(crate) fn is_on_trial(&self, at_ms: u64) -> bool {
-        let Some(deployment) = &self.deployment else { return false };
-        // After a restart, the fallback has the same tasks, and would crash too. Runs of a periodic
-        // app often fail because of their input.
-        let has_remedy = || {
-            let fallback = self.fallback().filter(|_| !self.is_periodic());
-            fallback.is_some_and(|fallback| !fallback.spec.has_same_tasks(&self.spec))
-        };
-        match deployment.state {
-            RolloutState::Updating => true,
-            RolloutState::Done => at_ms < deployment.since_ms + TRIAL_MS && has_remedy(),
-            _ => false,
-        }
-    }
-
     /// Whether the app was only ever `run`, and has ended without being stopped.
     #[must_use]
     pub fn is_finished_run(&self) -> bool {
@@ -349,9 +331,9 @@ impl Cluster {
             )));
         }
         // Returning to the fallback in the middle of an update keeps the tasks that still run it.
-        let resumed = app.fallback().filter(|fallback| {
-            app.is_in(RolloutState::Updating) && fallback.spec.has_same_tasks(spec)
-        });
+        let resumed = app
+            .fallback()
+            .filter(|fallback| app.is_unproven() && fallback.spec.has_same_tasks(spec));
         let version = resumed.map_or(app.highest_version() + 1, |fallback| fallback.version);
         Ok(Plan::Update { version })
     }

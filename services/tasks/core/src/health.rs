@@ -51,7 +51,8 @@ impl Cluster {
         let failing = Problem::warning(
             "apps_failing",
             "the tasks of apps keep ending soon after their start",
-            "see `synod tasks explain APP` and `synod tasks logs APP`",
+            "see `synod tasks explain APP` and `synod tasks logs APP`; \
+             `synod tasks rollback APP` undoes an update",
         );
         let finished = Problem::warning(
             "instances_finished",

@@ -31,6 +31,7 @@
 //!     over three hours for a fixed time of day, and otherwise by over a minute. The schedule then goes on.
 //! 11. A connection to a confirmed address reaches the intended app or nothing, however old the
 //!     route is.
+//! 12. An app with a volume is rolled back only on request.
 //!
 //! All but the first span several machines; the crate `synod-tasks-sim` checks them.
 //!

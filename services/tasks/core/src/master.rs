@@ -131,8 +131,6 @@ pub(crate) struct Master<R> {
     waiting: apps::Waiting,
     /// The time of the last progress of each app's update.
     progress_ms: BTreeMap<AppName, u64>,
-    /// The crashes of each app that is on trial. A new master counts from zero.
-    incidents: BTreeMap<AppName, updates::Incidents>,
     /// Tasks that have left the address list in the current batch.
     unlisted: Vec<stops::Unlisted>,
     /// Unlisted tasks, each with the time of its kill.
@@ -185,7 +183,6 @@ impl<R: Rules> Master<R> {
             needs_allocation: false,
             waiting: BTreeMap::new(),
             progress_ms: BTreeMap::new(),
-            incidents: BTreeMap::new(),
             unlisted: Vec::new(),
             due_kills: BTreeSet::new(),
             grants: 0,

@@ -27,7 +27,8 @@ impl Cluster {
             (
                 "updates_stuck",
                 "updates have failed, and their apps have not returned to a good version",
-                "`synod tasks explain APP` says why; correct the definition and apply it, or add agents",
+                "`synod tasks explain APP` says why; correct the definition and apply it, or add agents. \
+                 `synod tasks rollback APP` starts the old version, on its volume as that is now",
                 stuck,
             ),
             (
@@ -42,7 +43,7 @@ impl Cluster {
         })
     }
 
-    /// Whether a failed update has no version to return to, or its rollback is overdue. A large
+    /// Whether a failed update was not rolled back, or its rollback is overdue. A large
     /// rollback gets the deadline once more for each instance that has returned.
     fn is_stuck(&self, app: &App, rollout: &Rollout) -> bool {
         let rounds = u64::from(rollout.updated / app.settings().parallel) + 1;

@@ -343,7 +343,7 @@ impl Host<'_, '_> {
             Ok(true) => self.context.reached("an old task stopped first to make room"),
             result => self.check(result.map(drop)),
         }
-        let result = self.check_runs();
+        let result = self.check_database().and_then(|()| self.check_runs());
         self.check(result);
     }
 

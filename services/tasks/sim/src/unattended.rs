@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use synod_engine::Violation;
-use synod_tasks_core::{AppOptions, AppSpec, Order, Resource, Resources, Restart, Schedule, Task};
+use synod_tasks_core::{
+    AppOptions, AppSpec, Order, Resource, Resources, Restart, RolloutState, Schedule, Task,
+};
 
 use crate::checker::require;
 use crate::clock::MAX_PAUSE_MS;
@@ -77,6 +79,17 @@ impl Host<'_, '_> {
             orders.push(Order::Trigger(PERIODIC.into(), now_ms / PERIOD_MS * PERIOD_MS));
         }
         orders
+    }
+
+    /// Checks the database after a commit. No order asks for its rollback.
+    pub(crate) fn check_database(&self) -> Result<(), Violation> {
+        let app = self.world.checker.availability.registry().apps.get(&DATABASE.into());
+        let latest = app.and_then(|app| app.history().next());
+        require(
+            latest.is_none_or(|update| update.state != RolloutState::RollingBack),
+            "an app with a volume is rolled back only on request",
+            latest,
+        )
     }
 
     /// Checks the runs after a commit.

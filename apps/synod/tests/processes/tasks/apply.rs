@@ -217,3 +217,27 @@ async fn a_variable_that_the_shell_cannot_expand_reaches_the_task_and_its_check(
     done(&cluster, "apply app.toml", "");
     assert!(done(&cluster, "logs search", "").contains("any"));
 }
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn a_failed_update_with_a_volume_is_reported_and_rolled_back_only_on_request() {
+    let cluster = start(1, "").await;
+    let apply = |command: &str| {
+        let update = "[update]\nmin_healthy = '2s'\nunlist = '10ms'";
+        let app = format!("name = 'web'\nvolume = 'data'\ncommand = '{command}'\n{update}");
+        fs::write(cluster.path("app.toml"), app).unwrap();
+        tasks(&cluster, "apply app.toml", "")
+    };
+    assert_eq!(apply("exec sleep 600").code, Some(0));
+
+    let failed = apply("exit 7");
+    let why = "has a volume, so it was not rolled back to version 1";
+    assert_eq!(failed.code, Some(1), "{failed:?}");
+    assert!(failed.err.contains(why) && failed.err.contains("tasks rollback web"), "{failed:?}");
+    assert!(tasks(&cluster, "status web", "").err.contains(why));
+    let is_reported = || cluster.synod(&["doctor"]).out.contains("tasks rollback APP");
+    until("doctor names the way back", async || is_reported().then_some(())).await;
+
+    done(&cluster, "rollback web", "");
+    assert_eq!(column(&cluster, "version"), [1]);
+}

@@ -129,7 +129,6 @@ impl<R: Rules> Master<R> {
             return Err(Refusal::Conflict(format!("{name} still runs; stop it first")));
         }
         self.progress_ms.remove(name);
-        self.incidents.remove(name);
         self.record(Change::ForgetApp(name.clone()));
         Ok(())
     }

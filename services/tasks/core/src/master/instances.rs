@@ -246,7 +246,7 @@ impl<R: Rules> Master<R> {
         let is_available = |instance: &u32| match app.slots.get(instance) {
             // A new version that exits at once must not take all instances down.
             Some(slot) if slot.end.is_some() && app.due_ms(*instance).is_none() => {
-                slot.phase == Phase::Ready || !app.is_in(RolloutState::Updating)
+                slot.phase == Phase::Ready || !app.is_unproven()
             }
             _ => app
                 .tasks_of(*instance)

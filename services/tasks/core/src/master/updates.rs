@@ -22,17 +22,6 @@ use crate::{
 const MAX_FAILURES: u32 = 3;
 /// Number of consecutive failures that fail an update if the last one is a missed deadline.
 const MAX_OVERDUE: u32 = 2;
-/// After a complete update, crashes within this time count as one. [`MAX_FAILURES`] of them then
-/// span 90 s, which is longer than the cluster's services need to recover from a power cut.
-const INCIDENT_MS: u64 = 45_000;
-
-/// The separate times at which a version has crashed since its update was complete.
-#[derive(Clone, Copy, Default, Debug)]
-pub(super) struct Incidents {
-    count: u32,
-    /// The time until which crashes belong to the latest incident.
-    until_ms: u64,
-}
 
 impl<R: Rules> Master<R> {
     pub(super) fn apply(
@@ -129,7 +118,6 @@ impl<R: Rules> Master<R> {
         let name = spec.name.clone();
         let is_new_version = self.cluster.registry.apps[&name].version() != deployment.version;
         self.record(Change::Define(spec, Arc::new(deployment)));
-        self.incidents.remove(&name);
         if is_new_version {
             // Penalties apply only to the version that failed.
             self.cluster.penalties.remove(&name);
@@ -161,18 +149,34 @@ impl<R: Rules> Master<R> {
         Ok(())
     }
 
-    /// Gives up the latest update, and returns to the last good version if there is one.
+    /// Gives up the latest update, and returns to the last good version if that is safe.
     pub(super) fn fail_update(&mut self, name: &AppName, reason: &str, task: Option<TaskId>) {
         let app = &self.cluster.registry.apps[name];
         let deployment = app.deployment.as_deref().expect("the app was applied").clone();
-        let setback = Setback::of(app, reason, task);
         let Some(fallback) = deployment.fallback.clone() else {
-            let (state, setback) = (RolloutState::Failed, Some(setback));
-            return self.define(app.spec.clone(), Deployment { state, setback, ..deployment });
+            return self.mark_failed(name, deployment, Setback::of(app, reason, task));
         };
+
+        // The failed version may have converted the data in a volume, which the old one would then
+        // misread or damage. Only the operator knows, and the fallback stays for that request.
+        if app.spec.has_volume() || fallback.spec.has_volume() {
+            let reason = format!(
+                "{reason}; the app has a volume, so it was not rolled back to version {}",
+                fallback.version
+            );
+            return self.mark_failed(name, deployment, Setback::of(app, &reason, task));
+        }
+
+        let setback = Setback::of(app, reason, task);
         let versions = app.kept_after_rollback(fallback.version);
         self.return_to(name, fallback, setback);
         self.keep_versions(name, versions);
+    }
+
+    fn mark_failed(&mut self, name: &AppName, deployment: Deployment, setback: Setback) {
+        let spec = self.cluster.registry.apps[name].spec.clone();
+        let state = RolloutState::Failed;
+        self.define(spec, Deployment { state, setback: Some(setback), ..deployment });
     }
 
     /// Starts a rollback, which also undoes a change of the owner.
@@ -199,22 +203,11 @@ impl<R: Rules> Master<R> {
     pub(super) fn judge_failure(&mut self, name: &AppName, instance: u32) {
         let app = &self.cluster.registry.apps[name];
         let slot = &app.slots[&instance];
-        let Some(end) = slot.end.as_ref().filter(|end| app.is_on_trial(end.at_ms)) else { return };
-        if app.is_in(RolloutState::Done) {
-            // Some workers exit with 0 after a number of jobs. That fails no complete update.
-            if !end.is_crash() {
-                return;
-            }
-            // A good version also crashes many times in a row while its database is away.
-            let incidents = self.incidents.entry(name.clone()).or_default();
-            if end.at_ms >= incidents.until_ms {
-                incidents.count += 1;
-                incidents.until_ms = end.at_ms + INCIDENT_MS;
-            }
-            if incidents.count < MAX_FAILURES {
-                return;
-            }
+        // A finished update stays finished: a good version also crashes while its database is away.
+        if !app.is_in(RolloutState::Updating) {
+            return;
         }
+        let Some(end) = &slot.end else { return };
 
         let (task, failures) = (slot.task.key.1.clone(), app.failures_after(slot, end));
         let why = end.message.as_deref().unwrap_or("no reason was given");

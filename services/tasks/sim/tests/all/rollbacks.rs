@@ -95,40 +95,19 @@ fn below_its_feature_level_an_app_keeps_only_the_version_before_its_update() {
 }
 
 #[test]
-fn a_version_that_keeps_crashing_is_rolled_back_only_soon_after_its_update() {
-    let [crash, exit]: [fn(&mut Simulation, &str); 2] = [Simulation::crash, Simulation::finish];
-    for (end, healthy_ms, build) in [(crash, 0, 1), (crash, 300_000, 2), (exit, 0, 2)] {
-        let mut sim = machines();
-        (1..=2).for_each(|build| deploy(&mut sim, Good, build));
-        sim.pass(healthy_ms);
-        for _ in 0..3 {
-            sim.pass(50_000);
-            let task = sim.running().remove(0);
-            end(&mut sim, &task);
-        }
-        sim.pass(5_000);
-        assert_build(&mut sim, build);
-        assert_eq!(sim.running().len(), 1);
+fn a_finished_update_stays_finished_and_later_crashes_are_reported() {
+    let mut sim = machines();
+    (1..=2).for_each(|build| deploy(&mut sim, Good, build));
+    for _ in 0..150 {
+        sim.pass(1_000);
+        sim.running().iter().for_each(|task| sim.crash(task));
     }
-}
+    assert_eq!(sim.view().health().problems[0].kind, "apps_failing");
 
-#[test]
-fn only_a_long_outage_rolls_a_good_version_back_and_that_can_be_undone() {
-    for (outage_s, build) in [(89, 2), (150, 1)] {
-        let mut sim = machines();
-        (1..=2).for_each(|build| deploy(&mut sim, Good, build));
-        for _ in 0..outage_s {
-            sim.pass(1_000);
-            if web(&mut sim).version() == 2 {
-                sim.running().iter().for_each(|task| sim.crash(task));
-            }
-        }
-        sim.pass(40_000);
-        assert_build(&mut sim, build);
-        if build == 1 {
-            roll_back(&mut sim, Some(2), 2);
-        }
-    }
+    sim.pass(40_000);
+    assert_eq!((rollout(&mut sim).state, sim.running().len()), (Done, 1));
+    assert_build(&mut sim, 2);
+    roll_back(&mut sim, None, 1);
 }
 
 #[test]

@@ -214,6 +214,8 @@ fn an_instance_stays_with_its_volume_until_the_operator_gives_it_up() {
     sim.change_master();
     assert_eq!(stays(&mut sim), RolloutState::Done);
     submit(&mut sim, with_volume(Crashing, 3), &AppOptions::default()).unwrap();
+    sim.pass(5_000);
+    sim.order(&Order::Rollback("db".into(), None)).unwrap();
     assert_eq!(stays(&mut sim), RolloutState::RolledBack);
     sim.order(&Order::Scale("db".into(), 0)).unwrap();
     sim.pass(3_000);
@@ -241,6 +243,8 @@ fn an_instance_stays_with_its_volume_until_the_operator_gives_it_up() {
     sim.send_to_agent(machine, agent::Input::Trouble(Some("the disk is full".into())));
     sim.pass(1_000);
     submit(&mut sim, with_volume(Good, 5), &AppOptions::default()).unwrap();
+    assert_eq!(stays(&mut sim), RolloutState::Failed);
+    sim.order(&Order::Rollback("db".into(), None)).unwrap();
     assert_eq!(stays(&mut sim), RolloutState::RolledBack);
     let generation = sim.view().registry.apps[&"db".into()].generation();
     let refusal =
@@ -261,4 +265,55 @@ fn an_instance_stays_with_its_volume_until_the_operator_gives_it_up() {
     sim.pass(10_000);
     let moved = places(&sim);
     assert!(moved[0].is_some_and(|at| at != machine) && moved[1] == homes[1], "{moved:?}");
+}
+
+/// The state of the database's update, and the version that it should run.
+fn outcome(sim: &mut Simulation) -> (RolloutState, u32) {
+    let view = sim.view();
+    let app = &view.registry.apps[&"db".into()];
+    (view.rollout(app).unwrap().state, app.version())
+}
+
+#[test]
+fn a_failed_update_of_an_app_with_a_volume_waits_for_the_operator() {
+    let (mut sim, options) = (machines(2), AppOptions::default());
+    submit(&mut sim, with_volume(Good, 1), &options).unwrap();
+    sim.pass(3_000);
+    let untouched = sim.running().into_iter().find(|task| task.starts_with("db.1.")).unwrap();
+
+    // The second definition has no volume, but its rollback would meet the data of the first.
+    for (spec, version) in [(with_volume(Crashing, 2), 2), (Crashing.app("db", 2, 3), 3)] {
+        submit(&mut sim, spec, &options).unwrap();
+        sim.pass(30_000);
+        sim.change_master();
+        sim.pass(30_000);
+        assert_eq!(outcome(&mut sim), (RolloutState::Failed, version));
+        assert!(sim.running().contains(&untouched));
+        assert!(sim.explain("db").contains("has a volume, so it was not rolled back to version 1"));
+        assert!(sim.view().health().problems.iter().any(|problem| problem.kind == "updates_stuck"));
+    }
+
+    submit(&mut sim, with_volume(Good, 1), &options).unwrap();
+    sim.pass(5_000);
+    assert_eq!(outcome(&mut sim), (RolloutState::Done, 1));
+    assert!(sim.running().contains(&untouched));
+}
+
+#[test]
+fn a_failed_version_that_exits_with_0_takes_no_further_volume() {
+    let (mut sim, options) = (machines(2), AppOptions::default());
+    submit(&mut sim, with_volume(Good, 1), &options).unwrap();
+    sim.pass(3_000);
+    let old = sim.running();
+
+    let spec = AppSpec { restart: Restart::OnFailure, ..with_volume(Program::Hanging, 2) };
+    submit(&mut sim, spec, &options).unwrap();
+    while sim.running().iter().all(|task| old.contains(task)) {
+        sim.pass(50);
+    }
+    let new = sim.running().into_iter().find(|task| !old.contains(task)).unwrap();
+    sim.finish(&new);
+    sim.pass(60_000);
+    assert_eq!(outcome(&mut sim), (RolloutState::Failed, 2));
+    assert!(matches!(&sim.running()[..], [task] if old.contains(task)));
 }
