@@ -74,15 +74,13 @@ impl Jobs {
     /// A folder for a new job.
     pub(crate) fn create(&self) -> Result<Job, JobError> {
         let making = |path: &Path| format!("create the folder {}", path.display());
-        // The output of jobs is private to the user.
-        let mut private = DirBuilder::new();
-        private.recursive(true).mode(0o700);
-        private.create(&self.folder).map_err(JobError::system(making(&self.folder)))?;
+        create_private(&self.folder)?;
         self.remove_old()?;
         let last = self.ids()?.last().copied().unwrap_or(0);
         for id in last + 1.. {
             let folder = self.folder.join(id.to_string());
-            match fs::create_dir(&folder) {
+            // The plan has the job's variables, and `SYNOD_JOBS` may name a folder that is open.
+            match DirBuilder::new().mode(0o700).create(&folder) {
                 Ok(()) => {
                     let tasks = folder.join("tasks");
                     fs::create_dir(&tasks).map_err(JobError::system(making(&tasks)))?;
@@ -310,6 +308,12 @@ impl Job {
     pub(crate) fn is_cancelled(&self) -> bool {
         fs::remove_file(self.folder.join(CANCEL)).is_ok()
     }
+}
+
+/// Creates a folder that is closed to other users, unless it exists.
+pub(crate) fn create_private(folder: &Path) -> Result<(), JobError> {
+    let created = DirBuilder::new().recursive(true).mode(0o700).create(folder);
+    created.map_err(JobError::system(format!("create the folder {}", folder.display())))
 }
 
 /// Removes a folder recursively, if it exists.

@@ -16,7 +16,7 @@ use synod_io::driver::{Action, Driver};
 use synod_io::{clock, random};
 use synod_mapreduce_core::{Config, End, Event, Node, Request, Timer, View};
 
-use crate::folder::remove;
+use crate::folder::{create_private, remove};
 use crate::page::Page;
 use crate::plan::Plan;
 use crate::stalls::Stalls;
@@ -41,8 +41,8 @@ pub(crate) fn run(
         // The task outputs that the records refer to are gone.
         Records::remove(&job.folder)?;
     }
-    std::fs::create_dir_all(&plan.scratch)
-        .map_err(JobError::system(format!("create the folder {}", plan.scratch.display())))?;
+    // The folder is beside the output, and has the input's records until the job is done.
+    create_private(&plan.scratch)?;
     let mut node = Node::new(config(plan));
     Records::replay(&job.folder, |fact| node.replay(fact))?;
     let records = Records::open(&job.folder, |_| true)?;

@@ -156,7 +156,8 @@ impl Worker {
         let scratch = Scratch::new(fs::canonicalize(&options.dir)?.join("scratch"));
         // Steps of a killed worker may still be ending. Their files have other names than new ones.
         fs::remove_dir_all(scratch.root()).ok();
-        fs::create_dir_all(scratch.root())?;
+        // The directory above may have existed, with an open mode.
+        DirBuilder::new().recursive(true).mode(0o700).create(scratch.root())?;
         let cores = || std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32);
         let info = WorkerInfo {
             id: WorkerId(random::u64()),

@@ -7,10 +7,10 @@
 //! The line is JSON: the `CommandInfo` of a framework's executor, the secrets and the login of an app's
 //! task, or null.
 
-use std::fs::{self, Permissions};
+use std::fs::{self, DirBuilder};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io;
-use std::os::unix::fs::{PermissionsExt, chown, symlink};
+use std::os::unix::fs::{DirBuilderExt, chown, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
@@ -68,7 +68,8 @@ impl Launch {
         let sandbox = sandbox::path(home, id);
         // After a crash of the agent, the sandbox may exist and belong to the user, though nothing ran.
         fs::remove_dir_all(&sandbox).ok();
-        fs::create_dir_all(&sandbox).context(CANNOT_START)?;
+        // Other users can pass through the folders above, and the process list shows this one's name.
+        DirBuilder::new().recursive(true).mode(0o700).create(&sandbox).context(CANNOT_START)?;
 
         // The logs get the owner of the sandbox, so they are created after it has changed hands.
         let create_logs = || logs::NAMES.map(|name| Log::new(home, id, name).create());
@@ -118,7 +119,9 @@ impl Launch {
             true => self.provide(machine, sandbox, &task, user.as_ref()).await?,
             false => Provided::default(),
         };
-        hand_over(sandbox, user.as_ref(), machine.umask).context(CANNOT_START)?;
+        if let Some(user) = &user {
+            chown(sandbox, Some(user.uid), Some(user.gid)).context(CANNOT_START)?;
+        }
 
         let disk_bytes = machine.disk_limit_bytes(resources);
         let setup = Setup {
@@ -256,14 +259,4 @@ async fn spawn(
     let mut input = child.stdin.take().expect("standard input is piped");
     input.write_all(format!("{line}\n").as_bytes()).await?;
     Ok(child)
-}
-
-/// The sandbox of another user is private. A task of the agent's user may change its user itself.
-fn hand_over(sandbox: &Path, owner: Option<&User>, umask: u32) -> io::Result<()> {
-    let mode = if owner.is_some() { 0o700 } else { 0o777 & !umask };
-    fs::set_permissions(sandbox, Permissions::from_mode(mode))?;
-    if let Some(user) = owner {
-        chown(sandbox, Some(user.uid), Some(user.gid))?;
-    }
-    Ok(())
 }

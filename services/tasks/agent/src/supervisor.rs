@@ -294,13 +294,17 @@ impl Supervisor {
 }
 
 /// Closes the agent's files to other users. The tasks of a root agent may change their user, so the path to the
-/// sandboxes stays passable, though not listable. A sandbox is then hidden by its random name only.
+/// sandboxes stays passable, though not listable.
 fn protect(placement: &Placement) -> io::Result<()> {
     let (home, sandboxes) = (placement.home(), placement.home().join("sandboxes"));
     fs::create_dir_all(&sandboxes)?;
     fs::create_dir_all(home.join("pids"))?;
     if !rustix::process::geteuid().is_root() {
         return private::restrict(&home);
+    }
+    // Releases up to 0.1.6 left root's sandboxes open. No mode that a task has set may stop the agent.
+    for id in crate::sandbox::list(&home) {
+        private::restrict(&crate::sandbox::path(&home, id)).ok();
     }
     private::allow_passage(&sandboxes)?;
     let node_dir = placement.node.map(|_| &placement.dir);

@@ -1,9 +1,9 @@
 //! Volumes: the folders `volumes/APP.INSTANCE`, which outlive tasks. The agent never removes one.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder, File, Permissions};
 use std::io;
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, chown};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -56,6 +56,8 @@ pub(crate) fn prepare(home: &Path, task: &str, owner: Option<&User>) -> io::Resu
     sync_dir(&folder(home))?;
 
     let volume = File::open(&path)?;
+    // A volume that the operator has copied here has the mode of that copy.
+    volume.set_permissions(Permissions::from_mode(0o700))?;
     let former = volume.metadata()?.uid();
     match owner {
         Some(user) => {
@@ -118,6 +120,15 @@ pub(crate) async fn lock(path: &Path) -> io::Result<File> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_volume_that_was_copied_back_is_closed_to_others() {
+        let home = tempfile::tempdir().unwrap();
+        let volume = prepare(home.path(), "web.0.1", None).unwrap();
+        fs::set_permissions(&volume, Permissions::from_mode(0o755)).unwrap();
+        prepare(home.path(), "web.0.2", None).unwrap();
+        assert_eq!(volume.metadata().unwrap().mode() & 0o777, 0o700);
+    }
 
     #[test]
     fn only_the_task_of_an_instance_gets_a_volume() {

@@ -3,6 +3,7 @@
 use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
 
 use super::Site;
 use crate::cluster::synod;
@@ -134,4 +135,16 @@ fn a_resumed_job_does_not_publish_an_output_that_has_lost_its_end() {
     );
     site.write("mended", "");
     assert!(site.refused(&["resume"]).contains("has lost its end"));
+}
+
+#[test]
+#[ignore = "ci: starts real processes"]
+fn the_folders_of_a_failed_job_are_closed_to_other_users() {
+    let site = Site::new();
+    site.write("in", "a\n");
+    fs::create_dir(site.path("jobs")).unwrap();
+    site.refused(&["run", "--map", "cat", "--reduce", "false", "-i", "in", "-o", "out"]);
+    for folder in ["jobs/1", ".out.job-1"] {
+        assert_eq!(site.path(folder).metadata().unwrap().mode() & 0o777, 0o700, "{folder}");
+    }
 }

@@ -73,7 +73,7 @@ async fn garbage_at_the_client_port_is_logged() {
 
 #[tokio::test]
 #[ignore = "ci: needs root and setpriv"]
-async fn another_user_reads_no_data_but_reaches_the_sandbox_of_its_task() {
+async fn another_user_reads_no_data_and_no_sandbox_unless_its_task_opens_it() {
     if !rustix::process::geteuid().is_root() || Command::new("setpriv").arg("-V").output().is_err()
     {
         return synod_skip::skipped("it needs root and setpriv");
@@ -84,17 +84,21 @@ async fn another_user_reads_no_data_but_reaches_the_sandbox_of_its_task() {
     let assert_private = || {
         let files = run(Command::new("grep").args(["-rlsa", "SECRET"]).arg(&dir)).out;
         assert!(files.contains("/log/") && files.contains("/stdout"), "{files}");
+        assert!(files.contains("/.env"), "{files}");
         for file in files.lines() {
             let ran = run(Command::new("head").args(["-c1", file]).uid(5555).gid(5555));
             assert!(ran.code == Some(1) && ran.out.is_empty(), "{file}: {ran:?}");
         }
     };
-    let script = "umask 022; echo SECRET; echo mine >file; \
-                  setpriv --reuid 5555 --regid 5555 --clear-groups cat $MESOS_SANDBOX/file";
+    let opens = "umask 022; echo mine >file; chmod 711 $MESOS_SANDBOX; \
+                 setpriv --reuid 5555 --regid 5555 --clear-groups cat $MESOS_SANDBOX/file";
     let run_task = |cluster: &Cluster| {
         let words = "tasks --timeout-ms 60000 run --name a --wait --sandbox -- sh -c";
-        let ran = cluster.synod(&words.split(' ').chain([script]).collect::<Vec<_>>());
-        assert_eq!(ran.out, "SECRET\nmine\n", "{ran:?}");
+        for (script, out) in [("umask 022; echo SECRET | tee .env", "SECRET\n"), (opens, "mine\n")]
+        {
+            let ran = cluster.synod(&words.split(' ').chain([script]).collect::<Vec<_>>());
+            assert_eq!(ran.out, out, "{ran:?}");
+        }
     };
     cluster.run(1);
     cluster.ready().await;

@@ -22,7 +22,7 @@ use synod_mapreduce_core::{Attempt, Fact, Output, Phase, Tasks};
 
 use self::draft::Draft;
 use self::submission::{Event, Part, Submission};
-use crate::folder::remove;
+use crate::folder::{create_private, remove};
 use crate::plan::Plan;
 use crate::status::{self, State, Status};
 use crate::{Code, Job, JobError, Jobs, Kind, Spec, local, prepare};
@@ -121,9 +121,7 @@ struct Run<'a> {
 
 impl Run<'_> {
     fn complete(&mut self, spark: &Spark, watcher: &mut dyn Watcher) -> Result<(), JobError> {
-        let scratch = &self.plan.scratch;
-        let creating = format!("create the folder {}", scratch.display());
-        fs::create_dir_all(scratch).map_err(JobError::system(creating))?;
+        create_private(&self.plan.scratch)?;
         let draft = Draft::create(self.plan)?;
         let mut submission =
             Submission::start(spark, self.plan, draft.as_ref().map(Draft::uploads))?;
