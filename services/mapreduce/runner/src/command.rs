@@ -70,7 +70,7 @@ fn is_plain_script(path: &Path) -> bool {
     read.is_ok() && !head.starts_with(b"#!") && !head.contains(&0)
 }
 
-fn runs_as_in_hadoop(spec: &Spec) -> bool {
+pub(crate) fn runs_as_in_hadoop(spec: &Spec) -> bool {
     spec.streaming.as_ref().is_some_and(|streaming| streaming.invocation == Invocation::Hadoop)
 }
 

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -11,6 +12,8 @@ use std::time::{Duration, Instant};
 use synod_fs_client::{Change, Chunk, Client, Error, File, Layout, Options, Path, Refusal};
 use synod_tls::Connector;
 use tokio::runtime::{Builder, Runtime};
+
+use crate::input::pattern::Hidden;
 
 const SCHEME: &str = "synod://";
 /// Size of the first read, small for callers that only look for a line end. Reads double up to
@@ -127,9 +130,8 @@ impl<'a> Remote<'a> {
         Ok((client.clone(), self.path.parse().map_err(io::Error::other)?))
     }
 
-    /// The files at or below this path, sorted by name. Names that begin with `.` or `_` are
-    /// skipped.
-    pub(crate) fn files(&self) -> io::Result<Vec<PathBuf>> {
+    /// The files at or below this path, sorted by name.
+    pub(crate) fn files(&self, hidden: Hidden) -> io::Result<Vec<PathBuf>> {
         let (client, root) = self.resolve()?;
         wait(async {
             let (mut stack, mut files) = (vec![(client.status(&root).await?, root)], Vec::new());
@@ -139,7 +141,7 @@ impl<'a> Remote<'a> {
                     continue;
                 }
                 let entries = client.list(&path).await?.into_iter().rev();
-                for (name, status) in entries.filter(|(name, _)| !name.starts_with(['.', '_'])) {
+                for (name, status) in entries.filter(|(name, _)| !hidden.covers(OsStr::new(name))) {
                     stack.push((status, path.join(&name)?));
                 }
             }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use synod_fs_client::{Change, Layout};
 
-pub use crate::input::pattern::{matches, split_list};
+pub use crate::input::pattern::{Hidden, matches, split_list};
 use crate::remote::{Remote, wait};
 
 const SCHEME: &str = "synod://";

@@ -361,3 +361,17 @@ async fn a_stop_keeps_a_result_that_was_never_fetched_and_cancels_a_running_job(
     assert_eq!(site.printed(&words("stop 2")), b"job 2 is done\n");
     assert_eq!(site.done(&words("resume 2")), ["a"]);
 }
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn a_folder_of_the_file_system_is_read_without_its_markers() {
+    let (cluster, site) = start(1, "").await;
+    fs::create_dir(cluster.path("logs")).unwrap();
+    for name in ["_SUCCESS", "_default.log", "app.log"] {
+        fs::write(cluster.path(&format!("logs/{name}")), format!("{name}\n")).unwrap();
+        fs_done(&cluster, &format!("put logs/{name} /logs/{name}"));
+    }
+    for input in ["synod:///logs", "synod:///logs/*"] {
+        assert_eq!(site.printed(&["grep", ".", input]), b"_default.log\napp.log\n", "{input}");
+    }
+}

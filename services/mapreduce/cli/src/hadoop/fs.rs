@@ -329,7 +329,7 @@ impl Read for Concatenation {
 fn matches(name: &Name) -> io::Result<Vec<Entry>> {
     let is_relative = name.path.is_relative() && !name.path.starts_with(".");
     let mut entries = Vec::new();
-    for path in store::matches(Path::new("."), &name.path, true)? {
+    for path in store::matches(Path::new("."), &name.path, store::Hidden::Nothing)? {
         // The search has put `./` before a relative name.
         let mut path = path.as_path();
         if is_relative {

@@ -5,9 +5,10 @@ use std::io::{self, Read, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 
-use super::pattern::Subfolders;
+use super::pattern::{Hidden, Subfolders};
 use super::stamp::Stamp;
 use super::{Format, InputFile, Mode, Piece, Reader, open, pattern, read_up_to, text, zlib};
+use crate::command::runs_as_in_hadoop;
 use crate::hadoop::splits::line_starts;
 use crate::remote::Remote;
 use crate::{JobError, Spec, store};
@@ -25,9 +26,10 @@ pub(crate) fn find(spec: &Spec, cwd: &Path) -> Result<Vec<InputFile>, JobError> 
     let names = names.chain(spec.input_paths.iter().map(PathBuf::as_path));
     let subfolders =
         spec.streaming.as_ref().map_or(Subfolders::Read, |streaming| streaming.subfolders());
+    let hidden = if runs_as_in_hadoop(spec) { Hidden::AsInHadoop } else { Hidden::Markers };
     let mut paths = Vec::new();
     for name in names {
-        paths.extend(resolve(name, cwd, subfolders)?);
+        paths.extend(resolve(name, cwd, subfolders, hidden)?);
     }
     if spec.inputs.is_empty() && spec.input_paths.is_empty() {
         return Err(JobError::usage("the job has no input; pass --input FILE|FOLDER|PATTERN"));
@@ -50,7 +52,12 @@ pub(crate) fn find(spec: &Spec, cwd: &Path) -> Result<Vec<InputFile>, JobError> 
 }
 
 /// The files that one name stands for. A folder may be empty, as the output of an earlier job can be.
-fn resolve(name: &Path, cwd: &Path, subfolders: Subfolders) -> Result<Vec<PathBuf>, JobError> {
+fn resolve(
+    name: &Path,
+    cwd: &Path,
+    subfolders: Subfolders,
+    hidden: Hidden,
+) -> Result<Vec<PathBuf>, JobError> {
     let names = match name.to_str() {
         Some(list)
             if !list.contains(',') || !matches!(store::find(&whole(name, cwd)), Ok(Some(_))) =>
@@ -68,11 +75,13 @@ fn resolve(name: &Path, cwd: &Path, subfolders: Subfolders) -> Result<Vec<PathBu
         if name.as_os_str().is_empty() {
             return Err(JobError::usage("the name of an input is empty"));
         }
-        let paths = pattern::matches(cwd, name, false).map_err(JobError::unreadable(name))?;
+        let paths = pattern::matches(cwd, name, hidden).map_err(JobError::unreadable(name))?;
         if paths.is_empty() {
             return Err(missing(name));
         }
-        paths.iter().try_for_each(|path| pattern::gather_input(path, subfolders, &mut files))?;
+        paths
+            .iter()
+            .try_for_each(|path| pattern::gather_input(path, subfolders, hidden, &mut files))?;
     }
     Ok(files)
 }

@@ -1,7 +1,6 @@
 //! Expands folders and patterns to files, here or in synod's file system.
 //!
-//! Names that start with `.` or `_` are not data: job systems use them for marks and checksums.
-//! In a job's input, folders and wildcards leave them out, unless the pattern spells out that first
+//! Folders and wildcards leave out the [`Hidden`] names, unless the pattern spells out their first
 //! character. `glob::glob` is not used, because it silently skips names that are not UTF-8.
 
 use std::ffi::OsStr;
@@ -17,6 +16,28 @@ use crate::store::{self, Entry};
 /// Maximum number of patterns that the braces of one name stand for.
 const MAX_ALTERNATIVES: usize = 10_000;
 
+/// The names that folders and wildcards leave out.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Hidden {
+    /// No name.
+    Nothing,
+    /// Dot files, and the markers that Hadoop and Spark leave in their output.
+    Markers,
+    /// All names that start with `.` or `_`, as in Hadoop.
+    AsInHadoop,
+}
+
+impl Hidden {
+    pub(crate) fn covers(self, name: &OsStr) -> bool {
+        let name = name.as_encoded_bytes();
+        match self {
+            Self::Nothing => false,
+            Self::Markers => matches!(name, [b'.', ..] | b"_SUCCESS" | b"_temporary"),
+            Self::AsInHadoop => matches!(name, [b'.' | b'_', ..]),
+        }
+    }
+}
+
 /// The treatment of the folders within an input folder.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Subfolders {
@@ -29,14 +50,15 @@ pub(crate) enum Subfolders {
 pub(super) fn gather_input(
     path: &Path,
     subfolders: Subfolders,
+    hidden: Hidden,
     files: &mut Vec<PathBuf>,
 ) -> Result<(), JobError> {
     let is_folder =
         || store::find(path).is_ok_and(|entry| entry.is_some_and(|entry| entry.is_folder));
     if subfolders == Subfolders::Read || !is_folder() {
-        return gather(path, files);
+        return gather(path, hidden, files);
     }
-    for entry in entries(path, false).map_err(JobError::unreadable(path))? {
+    for entry in entries(path, hidden).map_err(JobError::unreadable(path))? {
         if !entry.is_folder {
             files.push(entry.path);
         } else if subfolders == Subfolders::Refuse {
@@ -50,12 +72,12 @@ pub(super) fn gather_input(
 }
 
 /// Adds the file at `path`, or all files below the folder at `path`, sorted by name.
-fn gather(path: &Path, files: &mut Vec<PathBuf>) -> Result<(), JobError> {
+fn gather(path: &Path, hidden: Hidden, files: &mut Vec<PathBuf>) -> Result<(), JobError> {
     if let Some(remote) = Remote::named(path) {
-        files.extend(remote.files().map_err(JobError::unreadable(path))?);
+        files.extend(remote.files(hidden).map_err(JobError::unreadable(path))?);
     } else if fs::metadata(path).map_err(JobError::unreadable(path))?.is_dir() {
-        let entries = entries(path, false).map_err(JobError::unreadable(path))?;
-        entries.iter().try_for_each(|entry| gather(&entry.path, files))?;
+        let entries = entries(path, hidden).map_err(JobError::unreadable(path))?;
+        entries.iter().try_for_each(|entry| gather(&entry.path, hidden, files))?;
     } else {
         files.push(path.into());
     }
@@ -89,7 +111,7 @@ pub fn split_list(list: &str) -> Vec<&str> {
 ///
 /// # Errors
 /// If the pattern is invalid, or a folder cannot be read.
-pub fn matches(base: &Path, name: &Path, with_hidden: bool) -> io::Result<Vec<PathBuf>> {
+pub fn matches(base: &Path, name: &Path, hidden: Hidden) -> io::Result<Vec<PathBuf>> {
     let (base, name) = match store::split_remote(name) {
         Some((nodes, path)) => {
             (PathBuf::from(format!("{nodes}/")), Path::new(path.trim_matches('/')))
@@ -107,7 +129,7 @@ pub fn matches(base: &Path, name: &Path, with_hidden: bool) -> io::Result<Vec<Pa
         None => vec![name.to_owned()],
     };
     let mut found = Vec::new();
-    patterns.iter().try_for_each(|pattern| expand(&base, pattern, with_hidden, &mut found))?;
+    patterns.iter().try_for_each(|pattern| expand(&base, pattern, hidden, &mut found))?;
     if patterns.len() > 1 {
         found.sort();
         found.dedup();
@@ -137,12 +159,7 @@ fn alternatives(pattern: &str) -> io::Result<Vec<String>> {
 }
 
 /// Adds the paths that `pattern` matches below `base`.
-fn expand(
-    base: &Path,
-    pattern: &Path,
-    with_hidden: bool,
-    found: &mut Vec<PathBuf>,
-) -> io::Result<()> {
+fn expand(base: &Path, pattern: &Path, hidden: Hidden, found: &mut Vec<PathBuf>) -> io::Result<()> {
     let mut components = pattern.components();
     let Some(component) = components.next() else {
         found.extend(exists(base)?.then(|| base.into()));
@@ -151,29 +168,30 @@ fn expand(
     let rest = components.as_path();
     let text = component.as_os_str().to_string_lossy();
     if !matches!(component, Component::Normal(_)) || !text.contains(['*', '?', '[']) {
-        return expand(&base.join(component), rest, with_hidden, found);
+        return expand(&base.join(component), rest, hidden, found);
     }
     if !store::find(base)?.is_some_and(|entry| entry.is_folder) {
         return Ok(());
     }
     if text == "**" {
-        expand(base, rest, with_hidden, found)?;
+        expand(base, rest, hidden, found)?;
         if rest.as_os_str().is_empty() {
             return Ok(());
         }
         // Links are not followed here: a cycle would repeat files.
-        let entries = entries(base, with_hidden)?;
+        let entries = entries(base, hidden)?;
         let mut folders =
             entries.iter().filter(|entry| entry.is_folder && !entry.path.is_symlink());
-        return folders.try_for_each(|folder| expand(&folder.path, pattern, with_hidden, found));
+        return folders.try_for_each(|folder| expand(&folder.path, pattern, hidden, found));
     }
     // Hadoop negates a class of characters with `^`.
     let matcher = Pattern::new(&text.replace("[^", "[!")).map_err(|error| {
         io::Error::other(format!("it is neither a file nor a valid pattern: {error}"))
     })?;
-    for Entry { path, .. } in entries(base, with_hidden || is_hidden(component.as_os_str()))? {
+    let hidden_here = if text.starts_with(['.', '_']) { Hidden::Nothing } else { hidden };
+    for Entry { path, .. } in entries(base, hidden_here)? {
         if matcher.matches(&path.file_name().unwrap_or_default().to_string_lossy()) {
-            expand(&path, rest, with_hidden, found)?;
+            expand(&path, rest, hidden, found)?;
         }
     }
     Ok(())
@@ -184,12 +202,8 @@ fn exists(path: &Path) -> io::Result<bool> {
     Ok(store::find(path)?.is_some() || path.is_symlink())
 }
 
-fn is_hidden(name: &OsStr) -> bool {
-    matches!(name.as_encoded_bytes(), [b'.' | b'_', ..])
-}
-
-fn entries(folder: &Path, with_hidden: bool) -> io::Result<Vec<Entry>> {
+fn entries(folder: &Path, hidden: Hidden) -> io::Result<Vec<Entry>> {
     let mut entries = store::list(folder)?;
-    entries.retain(|entry| with_hidden || !entry.path.file_name().is_some_and(is_hidden));
+    entries.retain(|entry| !hidden.covers(entry.path.file_name().unwrap_or_default()));
     Ok(entries)
 }

@@ -11,6 +11,7 @@ use synod_error::ErrorMessage;
 use tempfile::TempDir;
 
 use super::*;
+use crate::hadoop::{Configuration, Invocation};
 
 /// The output of `printf 'b\na\n' | xz`.
 const XZ: &[u8] = b"\xfd7zXZ\0\0\x04\xe6\xd6\xb4\x46\x02\0\x21\x01\x16\0\0\0\x74\x2f\xe5\xa3\x01\0\x03b\na\n\0\
@@ -226,6 +227,26 @@ fn folders_and_wildcards_leave_out_marks_and_hidden_files() {
     for (name, expected) in cases {
         input.spec.inputs = vec![name.into()];
         assert_eq!(String::from_utf8(input.read().unwrap()).unwrap(), expected, "{name}");
+    }
+}
+
+#[test]
+fn only_hadoop_leaves_out_every_name_with_an_underscore() {
+    let mut input = Input::new(b"");
+    for name in ["d/_SUCCESS", "d/_a", "d/_posts/b", "d/c"] {
+        input.write(name, name.as_bytes());
+    }
+    let all = "d/_a\nd/_posts/b\nd/c\n";
+    for (invocation, expected) in
+        [(None, all), (Some(Invocation::JobRun), all), (Some(Invocation::Hadoop), "d/c\n")]
+    {
+        if let Some(invocation) = invocation {
+            Configuration::default().apply(&mut input.spec, invocation).unwrap();
+        }
+        for name in ["d", "d/*", "d/**"] {
+            input.spec.inputs = vec![name.into()];
+            assert_eq!(String::from_utf8(input.read().unwrap()).unwrap(), expected, "{name}");
+        }
     }
 }
 
