@@ -110,7 +110,7 @@ pub(crate) enum BuiltIn {
     /// The sum is exact. The mean is rounded to 15 significant digits. Empty and null values are not counted.
     #[command(after_help = "Example: synod job sum --value amount --by city sales.csv")]
     Sum(SumArgs),
-    /// Sort all lines, or the records of .csv and .tsv files; the output files continue each other
+    /// Sort all lines, or the records of a table; the output files continue each other
     Sort(SortArgs),
     /// Print the lines that match a pattern
     Grep {

@@ -48,16 +48,16 @@ fn a_number_that_is_also_the_name_of_another_column_is_refused() {
 
 #[test]
 #[ignore = "ci: starts real processes"]
-fn a_header_is_refused_unless_a_name_a_flag_or_its_numbers_show_it() {
+fn only_a_name_or_a_flag_shows_whether_there_is_a_header() {
     let text = "city,amount\nRome,5\n";
-    check(text, "count -c 1", "Rome\t1\n", "");
-    for header in ["City,Amount", "ID,amount", "city,Amount"] {
-        check(&format!("{header}\nRome,5\n"), "count -c 1", "Rome\t1\n", "");
+    for text in [text, "ssh,any\nhttp,80\n", "city,country\nRome,IT\n"] {
+        check(text, "count -c 1", "", "--header or --no-header");
+        for command in ["count -c 1 --separator ,", "sort --csv", "grep R --csv"] {
+            let (out, errors) = over("in", text, command);
+            assert!(out.is_empty() && errors.contains("--no-header"), "{command}: {errors}");
+        }
     }
-    for record in ["Oslo,NA", "oslo,unknown", "Oslo,#N/A", "Oslo,closed", "Rome,Closed"] {
-        check(&format!("{record}\nRome,5\n"), "count -c 1", "", "--no-header");
-    }
-    check("a,void\nb,5\n", "sum --value 2 --missing void", "", "--no-header");
+    check("city,2020\nRome,5\n", "count -c 2020", "5\t1\n", "");
     check(text, "count -c 1 --header", "Rome\t1\n", "");
     check(text, "count -c city", "Rome\t1\n", "");
     check("Oslo,NO\nRome,IT\n", "sort", "", "--no-header");
@@ -126,7 +126,7 @@ fn clean_files_need_no_flag() {
     check("a,b\nx,\ny,1\n", "count -c a", "x\t1\ny\t1\n", "");
     check("a,b\nx,hello\ny,3 cats\nz,bye\n", "top -n 1 -c a", "x\t1\n", "");
     check("name\n\"Doe, J\"\n\"Doe, J\"\n", "count -c name", "Doe, J\t2\n", "");
-    check("k,v\nTotal,1\nA,1\n", "sort", "k,v\nA,1\nTotal,1\n", "");
+    check("k,v\nTotal,1\nA,1\n", "sort --header", "k,v\nA,1\nTotal,1\n", "");
     assert_eq!(over("in", "{\"a\":1}\n{\"b\":2}\n", "count -c b").0, "\t1\n2\t1\n");
     assert_eq!(over("in", "b, he said\na, she said\n", "sort").1, "", "prose is no table");
 }
@@ -137,7 +137,7 @@ fn titles_and_comments_need_skip_lines() {
     let text = "# by \"year\n#\n# a,b\ncity,amount\nRome,5\n";
     check(text, "count -c city", "", "--skip-lines");
     check(text, "count -c city --skip-lines 50", "", "larger than the number of lines");
-    check("Sales\ncity,n\nBern,5\n", "sort", "", "--skip-lines");
+    check("Sales\ncity,n\nBern,5\n", "sort --header", "", "--skip-lines");
     check("Sales,,\nx,n\na,5\n", "sum --value 2", "", "--skip-lines");
     check("Rome,5\n", "count -c city", "", "--no-header");
     check(text, "count -c city --skip-lines 3 --split 5", "Rome\t1\n", "");
@@ -171,10 +171,10 @@ fn padding_is_removed_on_request() {
 #[ignore = "ci: starts real processes"]
 fn sorting_a_csv_file_keeps_its_header_on_top_and_its_records_whole() {
     let text = "name,size\nz,9\n\"b\na\",10\n";
-    check(text, "sort", "name,size\n\"b\na\",10\nz,9\n", "");
-    check(text, "sort -n --field 2 --separator ,", "name,size\nz,9\n\"b\na\",10\n", "");
+    check(text, "sort --header", "name,size\n\"b\na\",10\nz,9\n", "");
+    check(text, "sort -n -c 2 --header", "name,size\nz,9\n\"b\na\",10\n", "");
     check("b 2\na 3\n", "sort --field 2", "", "--lines");
-    check("id,title\n2,\"A\" b\n", "sort", "", "--lines");
+    check(text, "sort", "", "--header or --no-header");
     check(text, "sort --lines", "\"b\na\",10\nname,size\nz,9\n", "");
 }
 

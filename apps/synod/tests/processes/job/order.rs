@@ -31,7 +31,7 @@ fn check_order(site: &Site) {
     for (command, expected, files) in [
         ("sort in", sorted.clone(), 10),
         ("run --map cat -i in", mixed.clone(), 10),
-        ("sort in.csv", format!("id,name\n{sorted}"), 1),
+        ("sort --header in.csv", format!("id,name\n{sorted}"), 1),
         ("grep x -c name in.csv", format!("id,name\n{mixed}"), 1),
         ("sort in --reduces 12 --pad-names", sorted.clone(), 12),
     ] {

@@ -97,7 +97,7 @@ fn columns_are_found_in_each_file_by_name_or_by_number() {
     let printed = |command| String::from_utf8(site.printed(&words(command))).unwrap();
     assert_eq!(printed("count -c city -c year a.csv b c"), "Rome\t2025\t1\nRome\t2026\t3\n");
     assert_eq!(printed("top -n 1 --column year a.csv b c"), "2026\t3\n");
-    assert_eq!(printed("count --column 1 a.csv"), "Rome\t2\n");
+    assert_eq!(printed("count --column 1 --header a.csv"), "Rome\t2\n");
     assert_eq!(printed("count --column 1 --no-header a.csv"), "Rome\t2\ncity\t1\n");
     assert_eq!(printed("count --field 1 --separator , --no-header a.csv"), "Rome\t2\ncity\t1\n");
     assert!(site.refused(&words("sort -c city a.csv b")).contains("b: its header differs"));
@@ -122,7 +122,7 @@ fn a_field_is_plain_text_in_every_job() {
 fn sort_and_grep_print_whole_records_below_the_header() {
     let text = "name,size\n\"b\nb\",10\nc,\na,9\n";
     assert_eq!(over(text, "sort -n -c size --reduces 3"), "name,size\nc,\na,9\n\"b\nb\",10\n");
-    assert_eq!(over(text, "sort -r --csv"), "name,size\nc,\na,9\n\"b\nb\",10\n");
+    assert_eq!(over(text, "sort -r --csv --header"), "name,size\nc,\na,9\n\"b\nb\",10\n");
     assert_eq!(over(text, "grep ^[ab] -c name --split 4"), "name,size\n\"b\nb\",10\na,9\n");
     let site = Site::new();
     site.write("in", text);

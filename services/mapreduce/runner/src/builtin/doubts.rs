@@ -30,9 +30,9 @@ pub(super) enum Doubt {
     AbsentPath,
     Padding,
     NotUtf8,
-    RecordAsHeader,
-    HeaderAsRecord,
+    Header,
     ReadAsLines,
+    SortedAsLines,
     Title,
     SecondHeader,
 }
@@ -64,7 +64,7 @@ impl Doubt {
             Self::NotUtf8 => "windows-1252",
             Self::Title | Self::SecondHeader => "first-records",
             Self::Backslash | Self::AmbiguousPoint => return None,
-            Self::RecordAsHeader | Self::HeaderAsRecord | Self::ReadAsLines => return None,
+            Self::Header | Self::ReadAsLines | Self::SortedAsLines => return None,
         })
     }
 }
@@ -85,8 +85,9 @@ impl fmt::Display for Doubt {
             Self::AbsentPath => "no record in the first 256 KiB has this key; check its spelling, or pass --accept absent-keys to read it as empty",
             Self::Padding => "a value has spaces around it; pass --trim to remove them, or --accept padding to keep them",
             Self::NotUtf8 => "the text is not UTF-8, and the pattern is not ASCII; convert the text with iconv, or pass --accept windows-1252 if that is its encoding",
-            Self::RecordAsHeader | Self::HeaderAsRecord => "the first record may be a header or data; pass --header or --no-header",
+            Self::Header => "the first record may be a header or data; pass --header or --no-header",
             Self::ReadAsLines => "the file is named like CSV, but --field ignores headers and quotes; use --column, or pass --header or --no-header",
+            Self::SortedAsLines => "the file is named like CSV; name a --column or pass --header or --no-header to sort its records, or --lines to sort plain lines",
             Self::Title => "the first record may be a title or comment; pass --skip-lines N if it is, or else --accept first-records",
             Self::SecondHeader => "the second record looks like a header too; pass --skip-lines N, with --no-header to skip both, or --accept first-records if it is data",
         })

@@ -8,9 +8,6 @@ use crate::builtin::pattern::to_utf8;
 
 /// Number of records that are compared with the first.
 pub(super) const SAMPLE_RECORDS: usize = 30;
-/// Texts that often take the place of a number, besides those of [`is_missing`].
-const PLACEHOLDERS: &str = "unknown,missing,pending,undefined,nil,tbd,tba,error,inf,-inf,n.a.,\
-    no data,not available,#N/A,#NA,#VALUE!,#REF!,#NUM!,<NA>,(null),.,..,--,*";
 
 /// One of the first records of a file.
 pub(super) struct Row {
@@ -67,41 +64,14 @@ pub(super) fn starts_with_names(rows: &[Row]) -> bool {
     matches!(rows, [first, second, ..] if !first.has_number() && second.has_number())
 }
 
-/// The texts in the first row above the columns that have only numbers and missing values.
-pub(super) fn names_above_numbers(rows: &[Row]) -> Vec<&str> {
-    let [first, later @ ..] = rows else { return Vec::new() };
-    let mut names = Vec::new();
-    for (index, name) in first.names.iter().enumerate() {
+/// Whether the first row has a text above a column that has only numbers and missing values.
+pub(super) fn has_name_above_numbers(rows: &[Row]) -> bool {
+    let [first, later @ ..] = rows else { return false };
+    first.names.iter().enumerate().any(|(index, name)| {
         let fields = later.iter().filter_map(|row| row.names.get(index));
         let mut values = fields.filter(|field| !is_missing(field)).peekable();
-        if !is_missing(name) && values.peek().is_some() && values.all(|value| is_number(value)) {
-            names.push(name.trim());
-        }
-    }
-    names
-}
-
-/// Whether the first row names a column of numbers, and shows no sign of being data.
-///
-/// A record such as `Rome,unknown` also has text above numbers. Each sign only makes the job ask for
-/// a flag, so a header that shows one by chance gives no wrong result.
-pub(super) fn is_evident_header(rows: &[Row], options: &TableOptions) -> bool {
-    let [first, later @ ..] = rows else { return false };
-    // Values recur in their column, and names do not.
-    let recurs = later.iter().any(|row| {
-        row.names.iter().zip(&first.names).any(|(value, name)| value == name && !name.is_empty())
-    });
-    // The names of a header have one style, unlike `Rome,closed`. `ID,amount` is usual, though.
-    let has_capitalized = first.names.iter().any(|name| {
-        name.trim().starts_with(char::is_uppercase) && name.contains(char::is_lowercase)
-    });
-    let is_name = |text: &str| {
-        let is_placeholder = PLACEHOLDERS.split(',').any(|known| text.eq_ignore_ascii_case(known))
-            || options.missing.iter().any(|missing| missing.trim() == text);
-        let has_other_style = has_capitalized && text.starts_with(char::is_lowercase);
-        !is_placeholder && !has_other_style
-    };
-    !recurs && names_above_numbers(rows).into_iter().any(is_name)
+        !is_missing(name) && values.peek().is_some() && values.all(|value| is_number(value))
+    })
 }
 
 /// Whether a field is empty, or has a usual text for a missing number.
@@ -127,7 +97,7 @@ impl Row {
         matches!(&self.names[..], [_, count] if count.parse::<u64>().is_ok())
     }
 
-    pub(super) fn has_number(&self) -> bool {
+    fn has_number(&self) -> bool {
         self.names.iter().any(|name| is_number(name))
     }
 

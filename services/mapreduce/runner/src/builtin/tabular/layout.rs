@@ -9,9 +9,7 @@ use std::sync::atomic::AtomicU64;
 use synod_error::{ErrorMessage, bail, message};
 
 use super::csv::Dialect;
-use super::header::{
-    Row, SAMPLE_RECORDS, Sample, is_evident_header, names_above_numbers, starts_with_names,
-};
+use super::header::{Row, SAMPLE_RECORDS, Sample, has_name_above_numbers, starts_with_names};
 use super::{TableFormat, TableOptions, has_csv_extension, has_extension, json};
 use crate::builtin::doubts::Doubt;
 use crate::builtin::pattern::to_utf8;
@@ -88,8 +86,9 @@ impl Layout {
         }
 
         let has_names = options.wanted().any(|column| options.position(column).is_none());
-        let is_csv = options.format == Some(TableFormat::Csv)
+        let is_csv = has_csv_extension(file)
             || options.has_header.is_some()
+            || options.separator.is_some()
             || options.escape.is_some()
             || options.trims
             || has_names
@@ -99,13 +98,11 @@ impl Layout {
             Some(format) => format,
             // A count of JSON lines has a tab after each key.
             None if is_json(text) && !has_tabs => TableFormat::JsonLines,
-            None if is_csv || options.separator.is_some() => TableFormat::Csv,
+            None if is_csv => TableFormat::Csv,
             None => TableFormat::Text,
         };
         let layout = match format {
-            TableFormat::Csv => {
-                Self::of_csv(file, lines, options.has_header.unwrap_or(is_csv), options)?
-            }
+            TableFormat::Csv => Self::of_csv(file, lines, options)?,
             TableFormat::JsonLines => Self::of_json(lines, json_paths(text, options)?),
             TableFormat::Text if options.has_header.unwrap_or(has_names) => {
                 Self::of_text_with_header(text, options)?
@@ -164,7 +161,7 @@ impl Layout {
         let may_be_header = starts_with_names(&sample.rows);
         layout.doubt(
             &lines[first.start..first.end - 1],
-            [(may_be_aligned, Doubt::Separator), (may_be_header, Doubt::HeaderAsRecord)],
+            [(may_be_aligned, Doubt::Separator), (may_be_header, Doubt::Header)],
         );
         Ok(layout)
     }
@@ -188,7 +185,7 @@ impl Layout {
             || separator.is_none() && has_csv_extension(file);
         layout.doubt(
             first_lines(lines).next().unwrap_or_default(),
-            [(may_be_csv, Doubt::Separator), (may_be_header, Doubt::HeaderAsRecord)],
+            [(may_be_csv, Doubt::Separator), (may_be_header, Doubt::Header)],
         );
         Ok(layout)
     }
@@ -211,7 +208,6 @@ impl Layout {
     fn of_csv(
         file: &InputFile,
         lines: &[u8],
-        has_header: bool,
         options: &TableOptions,
     ) -> Result<Self, ErrorMessage> {
         // Excel names the separator in a line of its own.
@@ -231,18 +227,13 @@ impl Layout {
             ));
         };
         let width = first.names.len();
+        let has_header = options.has_header.unwrap_or(true);
         let indexes = first.indexes(has_header, options)?;
 
         // Only a flag or a column's name proves whether there is a header.
         let is_position = |column| options.position(column).is_some_and(|index| index < width);
         let is_positional = options.wanted().all(is_position);
-        let is_header_open = is_positional && options.stated_header().is_none();
-        if is_header_open && has_header && first.has_number() {
-            bail!(
-                "the first record has a number, and may be data; pass --header or --no-header, or \
-                 --skip-lines N if it is a title"
-            );
-        }
+        let is_header_open = is_positional && options.has_header.is_none();
 
         let reads_columns = !indexes.is_empty();
         let checks_quotes = reads_columns && options.escape.is_none();
@@ -252,8 +243,6 @@ impl Layout {
         layout.header = if has_header { line.to_vec() } else { Vec::new() };
         layout.body_start = skipped + if has_header { first.end } else { first.start };
 
-        let has_names = starts_with_names(&rows);
-        let looks_like_header = has_names && is_evident_header(&rows, options);
         // A single column that quotes its commas is CSV already.
         let has_separators = most_lines_have(&SEPARATORS, lines)
             && !later.iter().any(|row| lines[row.start] == b'"');
@@ -272,14 +261,13 @@ impl Layout {
         let has_second_header = has_header
             && reads_columns
             && starts_with_names(later)
-            && !names_above_numbers(later).is_empty()
+            && has_name_above_numbers(later)
             && later[0].names != first.names;
         let doubts = [
             (may_be_title, Doubt::Title),
             (may_be_uncut, Doubt::Separator),
             (has_second_header, Doubt::SecondHeader),
-            (is_header_open && has_header && !looks_like_header, Doubt::RecordAsHeader),
-            (is_header_open && !has_header && has_names, Doubt::HeaderAsRecord),
+            (is_header_open, Doubt::Header),
         ];
         layout.doubt(line, doubts);
         Ok(layout)

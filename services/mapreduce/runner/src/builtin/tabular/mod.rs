@@ -33,28 +33,15 @@ pub(crate) use task::map;
 /// Number of files whose columns are checked before the job starts. Each task checks its own.
 const CHECKED_FILES: usize = 16;
 
-/// Makes a sort of lines read a table if a file is named like CSV.
-fn adopt_sort(spec: &mut Spec, files: &[InputFile]) {
-    let Code::Sort(order) = &mut spec.code else { return };
-    if spec.table.is_some() || spec.sorts_lines || !files.iter().any(has_csv_extension) {
-        return;
-    }
-    // The number at the start of a line is that of the first column.
-    let column = order.field.take().or(order.is_numeric.then_some(1));
-    let columns = column.iter().map(u32::to_string).collect();
-    let (separator, numbers_are_names) = (order.separator.take(), Some(false));
-    let options = TableOptions { columns, separator, numbers_are_names, ..TableOptions::default() };
-    spec.table = Some(TableOptions { is_table_assumed: true, ..options });
-}
-
-/// Refuses to count the fields of plain lines in a file that is named like CSV.
-fn check_lines(code: &Code, files: &[InputFile]) -> Result<(), JobError> {
-    let counts_fields =
-        matches!(code, Code::Count(Items::Field(..)) | Code::Top(Items::Field(..), _));
-    match files.iter().find(|file| counts_fields && has_csv_extension(file)) {
-        Some(file) => {
-            Err(JobError::usage(format!("{}: {}", file.path.display(), Doubt::ReadAsLines)))
-        }
+/// Refuses to sort plain lines, or to count their fields, in a file that is named like CSV.
+fn check_lines(spec: &Spec, files: &[InputFile]) -> Result<(), JobError> {
+    let doubt = match spec.code {
+        Code::Count(Items::Field(..)) | Code::Top(Items::Field(..), _) => Doubt::ReadAsLines,
+        Code::Sort(_) if !spec.sorts_lines => Doubt::SortedAsLines,
+        _ => return Ok(()),
+    };
+    match files.iter().find(|file| has_csv_extension(file)) {
+        Some(file) => Err(JobError::usage(format!("{}: {doubt}", file.path.display()))),
         None => Ok(()),
     }
 }
@@ -62,16 +49,10 @@ fn check_lines(code: &Code, files: &[InputFile]) -> Result<(), JobError> {
 /// Checks the table options of a job against its input, and completes them.
 pub(crate) fn prepare(spec: &mut Spec, files: &[InputFile]) -> Result<(), JobError> {
     check_names(spec)?;
-    adopt_sort(spec, files);
     let doubts = Doubts::new(spec);
-    let Some(options) = &mut spec.table else { return check_lines(&spec.code, files) };
+    let Some(options) = &mut spec.table else { return check_lines(spec, files) };
     check(&spec.code, options).map_err(JobError::usage)?;
-    let is_open = options.format.is_none() && options.has_header.is_none();
-    if is_open && files.iter().any(has_csv_extension) {
-        (options.has_header, options.is_header_assumed) = (Some(true), true);
-    }
-    let advice = options.advice();
-    let unreadable = |error| JobError::usage(format!("cannot read {error}{advice}"));
+    let unreadable = |error| JobError::usage(format!("cannot read {error}"));
     let first = files.iter().find_map(|file| Layout::read(file, options).transpose());
     options.header =
         first.transpose().map_err(unreadable)?.map_or(Vec::new(), |first| first.header);

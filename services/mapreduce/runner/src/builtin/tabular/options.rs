@@ -16,8 +16,7 @@ pub struct TableOptions {
     /// space.
     pub separator: Option<u8>,
     /// Whether CSV starts with column names. By default it does if a column is given by name.
-    /// Otherwise the format or a file's extension must say CSV, and the first record must name a
-    /// column of numbers, or the job is refused.
+    /// Otherwise a job over CSV is refused without this setting.
     pub has_header: Option<bool>,
     /// Number of lines to ignore at the start of each file.
     pub skip_lines: u32,
@@ -41,12 +40,6 @@ pub struct TableOptions {
     /// either, and the job is refused if the two are different columns.
     #[serde(default)]
     pub numbers_are_names: Option<bool>,
-    /// `has_header` comes from a file's extension, and not from the user.
-    #[serde(default)]
-    pub(crate) is_header_assumed: bool,
-    /// The job reads a table only because of a file's extension.
-    #[serde(default)]
-    pub(crate) is_table_assumed: bool,
     /// The header of the input, which sort and grep print again. It is set when the job is planned.
     pub(crate) header: Vec<u8>,
 }
@@ -68,16 +61,6 @@ impl TableOptions {
     pub(super) fn position(&self, column: &str) -> Option<usize> {
         let number = column.parse::<usize>().ok().filter(|_| self.numbers_are_names != Some(true));
         number?.checked_sub(1)
-    }
-
-    /// Whether there is a header, if the user has specified that.
-    pub(super) fn stated_header(&self) -> Option<bool> {
-        self.has_header.filter(|_| !self.is_header_assumed)
-    }
-
-    /// The end of an error message about the input. Empty if the user has asked for a table.
-    pub(super) fn advice(&self) -> &'static str {
-        if self.is_table_assumed { "; to sort plain lines, pass --lines" } else { "" }
     }
 
     /// All columns that the job reads. The summed column is the last.

@@ -193,9 +193,8 @@ impl MapTask<'_, '_> {
             }
         };
         let is_near = (1..=MAX_COUNTED_BYTES).contains(&place.piece.offset);
-        let advice = self.plan.spec.table.as_ref().map_or("", TableOptions::advice);
         let place = is_near.then(counted).flatten().unwrap_or(place);
-        Failure::Fatal(self.describe(place, row, &format!("{what}{advice}")))
+        Failure::Fatal(self.describe(place, row, what))
     }
 
     fn describe(&self, place: Place, row: &[u8], what: &str) -> String {
