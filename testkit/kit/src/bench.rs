@@ -4,7 +4,7 @@
 //! | part | purpose |
 //! |---|---|
 //! | [`load`], `schedule` | generates a closed or open load |
-//! | [`service`] | the benchmark for any service that nodes serve as JSON |
+//! | [`service`] | the cleanup for any service that nodes serve as JSON |
 //! | `args`, `output` | the flags and the output that the commands share |
 //! | [`report`] | formats the results |
 //! | [`machine`] | syncs, loopback, memory |

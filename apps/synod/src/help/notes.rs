@@ -40,7 +40,7 @@ interrupted, or unhealthy at the start; 2: an unsupported flag or fault.",
 --rate, latency counts from the time at which a request was due. If a second Ctrl-C prevents the
 cleanup, `synod kv delete bench- --prefix` removes the keys.",
     ),
-    ("bench queue", "Refuses a queue that has tasks, and leaves the queue empty."),
+    ("bench queue", "Uses a queue of its own, `workbench-…`, and empties it at the end."),
     ("bench failover", "Needs a local cluster started by `synod up --restart`."),
     ("paxos propose", "Exit code 4: the outcome was not learned in time; asking again is safe."),
 ];

@@ -162,8 +162,12 @@ async fn a_benchmark_reports_what_it_measured() {
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
-async fn a_benchmark_leaves_the_queue_as_it_was_and_a_busy_one_alone() {
+async fn a_benchmark_leaves_the_queues_as_they_were() {
     let cluster = Cluster::start_with(1, "services = [\"kv\", \"queue\"]").await;
+    post(&cluster.https[0], "/queue/push", &serde_json::json!({ "work": "resize cat.jpg" }));
+    let listed = || cluster.synod_with_long_timeout(&["queue", "list", "--json"]).out;
+    let before = listed();
+
     let quick = ["bench", "queue", "--json", "--seconds", "3", "--warm-up-seconds", "0.1"];
     let ran = cluster.synod(&quick);
     assert_eq!(ran.code, Some(0), "{ran:?}");
@@ -173,11 +177,7 @@ async fn a_benchmark_leaves_the_queue_as_it_was_and_a_busy_one_alone() {
         assert!(of("requests") > 0.0 && of("p50_us") > 0.0 && of("p50_us") <= of("p999_us"));
     }
     assert_eq!((&report["errors"]["not_done"], ran.err.as_str()), (&0.into(), ""));
-
-    post(&cluster.https[0], "/queue/push", &serde_json::json!({ "work": "resize cat.jpg" }));
-    let ran = cluster.synod(&quick);
-    assert_eq!(ran.code, Some(2), "{ran:?}");
-    assert!(ran.out.contains("in use"), "{ran:?}");
+    assert!(before.contains("cat.jpg") && listed() == before, "{before}");
 }
 
 /// Whether a process handles SIGINT yet. A handler is installed just before it gets its action, and

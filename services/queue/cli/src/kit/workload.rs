@@ -22,10 +22,6 @@ mod tests;
 
 pub(crate) const MODEL_NAME: &str = "named-tasks";
 
-/// The prefix of all test tasks. Other tasks are left alone, so the queue offers them again.
-const OURS: &str = "workbench/";
-/// The queue that has a limit. The other one is the default queue.
-const LIMITED: &str = "workbench";
 const MAX_ATTEMPTS: u32 = 2;
 /// Maximum time that a take waits for a task.
 const WAIT_MS: u64 = 200;
@@ -40,7 +36,7 @@ pub(crate) struct Tasks {
     relied_on_percent: u64,
     /// The delay of some pushes and failures.
     pub(super) delay_ms: u64,
-    /// The default queue, and the limited one unless the workload is steady.
+    /// The queue without a limit, and the limited one unless the workload is steady.
     queues: Vec<Name>,
     is_steady: bool,
 }
@@ -80,8 +76,8 @@ pub(crate) struct Worker {
     listed: Option<(Name, Listed)>,
     /// Whether a steady client has pushed a task since its last take.
     has_pushed: bool,
-    /// Whether the last take found no task. It is set at first, so that the final client lists the
-    /// tasks before it takes one: the benchmark must leave a queue unchanged that is in use.
+    /// Whether the last take found no task. It is set at first, because a listing shows an empty
+    /// queue at once, while a take would wait.
     is_idle: bool,
     is_final: bool,
     /// Number of queues that the final client has emptied.
@@ -101,23 +97,23 @@ impl Worker {
 impl Tasks {
     /// `silence` is the queue's timeout for a worker. `round` must be unique per cluster.
     pub(crate) fn new(round: u64, silence: Duration, relied_on_percent: u64) -> Self {
-        let queues = vec![Name::default(), LIMITED.parse().expect("the name is valid")];
+        // A running cluster has users, whose workers must get none of these tasks and lose none.
+        let queue =
+            |suffix| format!("workbench-{round:x}{suffix}").parse().expect("the name is valid");
+        let queues = vec![queue(""), queue("-limited")];
         Self { round, silence, relied_on_percent, delay_ms: DELAY_MS, queues, is_steady: false }
     }
 
-    /// The load of the benchmark. Each client repeats push, take and done in the default queue.
+    /// The load of the benchmark. Each client repeats push, take and done in one queue.
     pub(crate) fn steady(round: u64) -> Self {
-        let queues = vec![Name::default()];
-        Self { queues, is_steady: true, ..Self::new(round, Duration::from_secs(3), 0) }
-    }
-
-    /// The prefix of this round's tasks.
-    fn prefix(&self) -> String {
-        format!("{OURS}{:x}-", self.round)
+        let mut tasks = Self { is_steady: true, ..Self::new(round, Duration::from_secs(3), 0) };
+        tasks.queues.truncate(1);
+        tasks
     }
 
     fn push(&self, client: &mut Worker, queue: Name, delay_ms: u64) -> Call {
-        let work = Arc::from(format!("{}{:x}-{}", self.prefix(), client.id, client.number));
+        let work =
+            Arc::from(format!("workbench/{:x}-{:x}-{}", self.round, client.id, client.number));
         client.change(queue, Action::Push { work: Arc::clone(&work), delay_ms }, Some(work))
     }
 
@@ -139,8 +135,8 @@ impl Tasks {
         }
         client.has_pushed = !client.has_pushed;
         match client.has_pushed {
-            true => self.push(client, Name::default(), 0),
-            false => self.take(client, Name::default()),
+            true => self.push(client, self.queues[0].clone(), 0),
+            false => self.take(client, self.queues[0].clone()),
         }
     }
 }
@@ -207,7 +203,7 @@ impl Workload for Tasks {
         let Outcome::Done(answer) = outcome else { return };
         client.is_idle = *answer == Answer::Written(Response::Empty);
         match answer {
-            Answer::Written(Response::Offered(offer)) if offer.work.starts_with(OURS) => {
+            Answer::Written(Response::Offered(offer)) => {
                 client.holds = Some((call.queue.clone(), offer.clone()));
             }
             Answer::Written(Response::Limited) => {
@@ -216,8 +212,7 @@ impl Workload for Tasks {
             }
             Answer::Read(QueryAnswer::Stop) => client.holds = None,
             Answer::Read(QueryAnswer::Page { tasks, .. }) => {
-                let ours = tasks.first().filter(|listed| listed.work.starts_with(OURS));
-                client.listed = ours.map(|listed| (call.queue.clone(), listed.clone()));
+                client.listed = tasks.first().map(|listed| (call.queue.clone(), listed.clone()));
                 client.emptied += usize::from(client.is_final && tasks.is_empty());
             }
             Answer::Written(_) | Answer::Read(_) => {}

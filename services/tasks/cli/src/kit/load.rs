@@ -25,7 +25,8 @@ pub struct Launches {
 }
 
 impl Launches {
-    /// Stops the apps of this number of clients, so that none keeps waiting for an agent.
+    /// Stops the apps of this number of clients, so that none keeps waiting for an agent. Deletes
+    /// those that have ended, because a full registry would drop a user's stopped app for them.
     ///
     /// # Errors
     /// If no master answers.
@@ -35,6 +36,8 @@ impl Launches {
             let stop = json!({ "name": self.client(client), "instances": 0 });
             // The master refuses the name of an app that never ran, which is no failure here.
             masters.ask("/tasks/scale", Ask::Post(&stop)).await.map_err(|why| why.to_string())?;
+            let app = json!({ "name": self.client(client) });
+            masters.ask("/tasks/delete", Ask::Post(&app)).await.map_err(|why| why.to_string())?;
         }
         Ok(())
     }

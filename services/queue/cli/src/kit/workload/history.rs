@@ -15,7 +15,6 @@ type Recorded = Operation<Call, Answer>;
 pub(super) fn of(workload: &Tasks, calls: &[Recorded]) -> History<Tasks> {
     // The key has the queue's name, so a task that appears in another queue was never pushed.
     let key_of = |queue: &Name, work: &str| format!("{queue}:{work}");
-    let ours = workload.prefix();
     let given_back = BTreeSet::from_iter(calls.iter().filter_map(|call| match action(call)? {
         Action::Fail(failed) => Some(failed.attempt),
         _ => None,
@@ -23,8 +22,7 @@ pub(super) fn of(workload: &Tasks, calls: &[Recorded]) -> History<Tasks> {
 
     let mut history = Vec::new();
     for call in calls {
-        let about = proves(call).filter(|(work, _)| work.starts_with(&ours));
-        let Some((work, step)) = about else { continue };
+        let Some((work, step)) = proves(call, workload) else { continue };
         let key = key_of(&call.input.queue, work);
         history.push(proven(call, &key, step));
 
@@ -80,7 +78,8 @@ fn shows_no_task(call: &Recorded) -> bool {
 
 /// Returns the task and the step that a call proves, if any. A change without a response may have
 /// taken its step.
-fn proves(call: &Recorded) -> Option<(&str, Step)> {
+fn proves<'a>(call: &'a Recorded, workload: &Tasks) -> Option<(&'a str, Step)> {
+    let limit = (call.input.queue != workload.queues[0]).then_some(MAX_ATTEMPTS);
     let step = match (&call.input.body, call.output()) {
         (_, Some(Answer::Written(Response::Offered(offer)))) => {
             return Some((&offer.work, Step::Offered(offer.attempt)));
@@ -94,19 +93,17 @@ fn proves(call: &Recorded) -> Option<(&str, Step)> {
             _ => Step::Over(*attempt),
         },
         (Body::Change(request), Some(Answer::Written(response))) => {
-            step_of(&request.queue, &request.action, Some(response))?
+            step_of(limit, &request.action, Some(response))?
         }
-        (Body::Change(request), None) => step_of(&request.queue, &request.action, None)?,
+        (Body::Change(request), None) => step_of(limit, &request.action, None)?,
         _ => return None,
     };
     Some((call.input.work.as_deref()?, step))
 }
 
-fn step_of(queue: &Name, action: &Action, response: Option<&Response>) -> Option<Step> {
+fn step_of(limit: Option<u32>, action: &Action, response: Option<&Response>) -> Option<Step> {
     Some(match (action, response) {
-        (Action::Push { .. }, Some(Response::Pushed(_)) | None) => {
-            Step::Pushed((!queue.is_default()).then_some(MAX_ATTEMPTS))
-        }
+        (Action::Push { .. }, Some(Response::Pushed(_)) | None) => Step::Pushed(limit),
         (Action::Done { attempt }, Some(Response::Done) | None) => Step::Done(*attempt),
         (Action::Done { attempt }, Some(Response::Over)) => Step::Over(*attempt),
         (Action::Fail(failed), Some(Response::Over)) => Step::Over(failed.attempt),

@@ -41,7 +41,10 @@ impl Simulated for Tasks {
 
     fn under(plan: &Plan) -> Self {
         // Clocks run up to a tenth too fast. Clients cannot rely on timeouts if clocks jump.
-        Self::new(0, SILENCE, if plan.mix.step.runs_ppm == 0 { 90 } else { 0 })
+        let mut tasks = Self::new(0, SILENCE, if plan.mix.step.runs_ppm == 0 { 90 } else { 0 });
+        // A simulation has no other users, so it can cover the default queue's own rules.
+        tasks.queues[0] = Default::default();
+        tasks
     }
 
     fn state(&self) -> Queues {

@@ -5,16 +5,18 @@ use synod_check::{DEFAULT_MAX_STEPS, Operation, Verdict, check};
 use super::*;
 
 const MILLISECOND: u64 = 1_000_000;
+const LIMITED: &str = "limited";
 
 /// The time in milliseconds, a request about the only task, and its response.
 type Row = (u64, Action, Response);
 
 fn workload() -> Tasks {
-    Tasks::new(7, Duration::from_secs(3), 100)
+    let queues = vec![Name::default(), LIMITED.parse().unwrap()];
+    Tasks { queues, ..Tasks::new(7, Duration::from_secs(3), 100) }
 }
 
 fn work() -> Arc<str> {
-    format!("{}1", workload().prefix()).into()
+    "work".into()
 }
 
 fn push(at_ms: u64, delay_ms: u64) -> Row {
@@ -145,4 +147,16 @@ fn a_worker_whose_offer_came_too_late_relies_on_nothing() {
     let mut calls = recorded("default", vec![push(8_000, 0), take(9_000, 1), take(10_000, 2)]);
     calls[1].invoked = 0;
     assert!(is_legal(calls));
+}
+
+#[test]
+fn torture_and_the_benchmark_use_only_queues_of_their_round() {
+    for tasks in [Tasks::new(0xab, Duration::from_secs(3), 100), Tasks::steady(0xab)] {
+        let (mut client, mut rng) =
+            (Worker { has_set_limit: true, ..tasks.client(1) }, Rng::new(1));
+        for _ in 0..100 {
+            let call = tasks.draw(&mut client, &mut rng);
+            assert!(call.queue.as_str().starts_with("workbench-ab"), "{call:?}");
+        }
+    }
 }
