@@ -13,10 +13,14 @@ use crate::hadoop::streaming::Invocation;
 use crate::plan::Plan;
 use crate::{JobError, Spec};
 
+/// The commands that only a shell has, and that can stand alone as a mapper or reducer.
+const BUILT_INS: [&str; 8] = [".", ":", "cd", "command", "eval", "exec", "exit", "read"];
+
 /// Whether a command is a program and its arguments, with nothing that only a shell understands.
 fn is_plain(command: &str) -> bool {
     let is_special = |letter: char| "|&;<>()$`\\\"'*?[]#~=%!{}\n".contains(letter);
-    !command.contains(is_special)
+    let program = command.split_whitespace().next().unwrap_or_default();
+    !command.contains(is_special) && !BUILT_INS.contains(&program)
 }
 
 /// The program and the arguments of a command that finds the files of `folder` in `seen_as`.

@@ -101,3 +101,16 @@ fn built_in_jobs_answer_at_once() {
         "GET\t3\nPUT\t1\n"
     );
 }
+
+#[test]
+#[ignore = "ci: starts real processes"]
+fn a_mapper_may_start_with_a_command_of_the_shell() {
+    let site = Site::new();
+    site.write("in", "a\n");
+    site.write("map.sh", "tr a b");
+    for map in [". ./map.sh", "exec tr a b"] {
+        assert_eq!(site.printed(&["run", "-i", "in", "--map", map]), b"b\n", "{map}");
+    }
+    let error = site.refused(&["run", "-i", "in", "--max-attempts", "1", "--map", "exit 3"]);
+    assert!(error.contains("code 3"), "{error}");
+}
