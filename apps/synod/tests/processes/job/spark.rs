@@ -1,4 +1,5 @@
 //! Jobs on Spark. `SYNOD_TEST_PYTHON` names a Python that has pyspark; the default is `python3`.
+//! `SYNOD_TEST_SPARK_PYTHON` names another one that runs the driver and the executors.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -34,7 +35,10 @@ impl Spark {
             ("SPARK_CONF_DIR", site.path("")),
             ("SPARK_LOCAL_DIRS", site.path("spark-local")),
             ("SPARK_LOCAL_IP", "127.0.0.1".into()),
-            ("PYSPARK_PYTHON", python.into()),
+            (
+                "PYSPARK_PYTHON",
+                std::env::var_os("SYNOD_TEST_SPARK_PYTHON").unwrap_or(python).into(),
+            ),
             // Short-lived JVMs use less processor time without the optimising compiler.
             ("JAVA_TOOL_OPTIONS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC".into()),
         ];

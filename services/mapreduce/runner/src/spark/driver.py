@@ -23,7 +23,7 @@ import zlib
 from collections.abc import Iterable, Iterator
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from pyspark import (
     RDD,
@@ -41,15 +41,20 @@ PIECE_BYTES = 256 << 10
 FETCH_BYTES = 32 << 20
 # The end of an attempt's log that is sent to the submitter.
 LOG_BYTES = 64 << 10
-
-Json = dict[str, Any]
-# A task's number, an offset in its output, and the bytes there. The piece at the offset SUMMARY
-# describes the whole output instead.
-Piece = tuple[int, int, bytes]
+# The offset of the piece that describes a task's whole output.
 SUMMARY = -1
 
+# Spark 3.5 supports Python 3.8, which cannot evaluate `dict[...]`.
+if TYPE_CHECKING:
+    Json = dict[str, Any]
+    # A task's number, an offset in its output, and the bytes there.
+    Piece = tuple[int, int, bytes]
+    EventsParam = AccumulatorParam[list[Json]]
+else:
+    EventsParam = AccumulatorParam
 
-class Concatenation(AccumulatorParam[list[Json]]):
+
+class Concatenation(EventsParam):
     """Collects the events of attempts."""
 
     def zero(self, value: list[Json]) -> list[Json]:
