@@ -177,7 +177,8 @@ async fn a_benchmark_leaves_the_queues_as_they_were() {
         assert!(of("requests") > 0.0 && of("p50_us") > 0.0 && of("p50_us") <= of("p999_us"));
     }
     assert_eq!((&report["errors"]["not_done"], ran.err.as_str()), (&0.into(), ""));
-    assert!(before.contains("cat.jpg") && listed() == before, "{before}");
+    assert!(before.contains(r#""waiting":1"#), "{before}");
+    assert_eq!(listed(), before);
 }
 
 /// Whether a process handles SIGINT yet. A handler is installed just before it gets its action, and

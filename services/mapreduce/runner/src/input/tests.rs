@@ -236,6 +236,7 @@ fn only_hadoop_leaves_out_every_name_with_an_underscore() {
     for name in ["d/_SUCCESS", "d/_a", "d/_posts/b", "d/c"] {
         input.write(name, name.as_bytes());
     }
+    input.spec.code = Code::Programs { map: "cat".into(), combine: None, reduce: None };
     let all = "d/_a\nd/_posts/b\nd/c\n";
     for (invocation, expected) in
         [(None, all), (Some(Invocation::JobRun), all), (Some(Invocation::Hadoop), "d/c\n")]
