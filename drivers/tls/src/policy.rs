@@ -28,6 +28,9 @@ pub struct Policy {
     pub accepts_pinned: bool,
     /// With `accepts_version_1`: whether a caller's certificate may be valid only for a server.
     pub accepts_server_usage: bool,
+    /// Whether revocation lists are read as by etcd: in DER or PEM, of version 1 or 2, and with only
+    /// their serial numbers counting.
+    pub revokes_by_serial: bool,
     /// Unless empty: the other side's certificate must have one of these common names.
     pub allowed_names: Vec<String>,
     /// Unless empty: the other side's certificate must be valid for one of these hosts.

@@ -1,5 +1,6 @@
 //! Builds rustls configurations from files. Every error names its file.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -27,7 +28,7 @@ use synod_io::clock;
 use super::any_node::AnyNode;
 use super::error::{Defect, Error};
 use super::screen::{Screen, Screened, Unverified};
-use super::texts::{Pair, Texts, all, check_unencrypted, describe};
+use super::texts::{Pair, Texts, all, check_unencrypted, describe, revoked_serials};
 use super::{Usage, der, issuing, version_1};
 use crate::{Certificate, Files, NODE, Pem, Policy, worker_service};
 
@@ -81,17 +82,28 @@ impl Configs {
             (trust.usage, trust.policy) = (Usage::Peer, &lenient);
         }
 
-        let lists: Vec<CertificateRevocationListDer<'_>> = match &files.revoked {
-            Some(path) => all(path, &texts.revoked.clone()?, "revocation list")?,
-            None => Vec::new(),
-        };
+        let mut lists: Vec<CertificateRevocationListDer<'_>> = Vec::new();
+        let mut serials = BTreeSet::new();
+        match &files.revoked {
+            // rustls cannot parse lists of version 1.
+            Some(path) if policy.revokes_by_serial => {
+                serials = revoked_serials(path, &texts.revoked.clone()?)?;
+            }
+            Some(path) => lists = all(path, &texts.revoked.clone()?, "revocation list")?,
+            None => {}
+        }
         let revoked = lists.iter().filter_map(|list| der::revoked(list)).flatten().count();
+        let revoked = revoked + serials.len();
         let (servers, clients) = trust
             .verifiers(lists, policy.clone())
             .map_err(|defect| defect.of(files.revoked.as_ref().unwrap_or(&files.ca)))?;
         let servers: Arc<dyn ServerCertVerifier> = match usage {
             Usage::Unverified => Arc::new(Unverified { verifier: servers }),
-            _ => Arc::new(Screened { verifier: servers, screen: screen.clone() }),
+            _ => Arc::new(Screened {
+                verifier: servers,
+                screen: screen.clone(),
+                serials: serials.clone(),
+            }),
         };
 
         let mut load = |paths, pair: &Result<Pair, Error>| trust.load(paths, pair, &mut chains);
@@ -106,7 +118,7 @@ impl Configs {
             Usage::Server { asks_for_certificates: false } => {
                 WebPkiClientVerifier::no_client_auth()
             }
-            _ => Arc::new(Screened { verifier: clients, screen: screen.clone() }),
+            _ => Arc::new(Screened { verifier: clients, screen: screen.clone(), serials }),
         };
         let server = match (usage, &own) {
             (Usage::Client | Usage::Unverified, _) => None,

@@ -11,6 +11,7 @@ use crate::{Certificate, CertificateId};
 
 const INTEGER: u8 = 0x02;
 const UTC_TIME: u8 = 0x17;
+const GENERALIZED_TIME: u8 = 0x18;
 const SEQUENCE: u8 = 0x30;
 const VERSION: u8 = 0xa0;
 const LONG_TAG: u8 = 0x1f;
@@ -45,11 +46,13 @@ fn encodings(mut bytes: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     })
 }
 
+/// Whether `bytes` consists of whole values.
+fn is_read(bytes: &[u8]) -> bool {
+    encodings(bytes).map(|(encoding, _)| encoding.len()).sum::<usize>() == bytes.len()
+}
+
 /// Whether all attributes of a name can be read. Otherwise the readable ones could pass for the name.
 fn is_whole(name: &[u8]) -> bool {
-    let is_read = |bytes: &[u8]| {
-        encodings(bytes).map(|(encoding, _)| encoding.len()).sum::<usize>() == bytes.len()
-    };
     let is_whole_set = |set| is_read(set) && values(set).all(|(_, attribute)| is_read(attribute));
     is_read(name) && values(name).all(|(_, set)| is_whole_set(set))
 }
@@ -129,6 +132,10 @@ pub(super) fn not_before(bytes: &[u8]) -> Option<SystemTime> {
     time(tag, text)
 }
 
+pub(super) fn serial(bytes: &[u8]) -> Option<&[u8]> {
+    fields(bytes).map(|[serial, ..]| serial)
+}
+
 pub(super) fn id(bytes: &[u8]) -> Option<CertificateId> {
     fields(bytes).map(|[serial, issuer, ..]| id_of(issuer, serial))
 }
@@ -202,13 +209,21 @@ fn attribute(bytes: &[u8]) -> Option<String> {
     Some(format!("{}=#{encoded}", Vec::from_iter(arcs).join(".")))
 }
 
-/// The serial numbers that a list names.
+/// The serial numbers that a list of version 1 or 2 names. `None` for anything but a whole list.
 pub(super) fn revoked(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
-    // Before them come the algorithm and the issuer.
-    let entries = signed(bytes)?.filter(|(tag, _)| *tag == SEQUENCE).nth(2);
+    // No signature may follow this check, so damage must not pass for a shorter list.
+    let (_, signed) = values(values(bytes).next()?.1).next().filter(|(_, all)| is_read(all))?;
+
+    // The algorithm, the issuer and the time of issue come first. Only version 2 states its number.
+    let fields = Vec::from_iter(values(signed).skip_while(|(tag, _)| *tag == INTEGER));
+    let [(SEQUENCE, _), (SEQUENCE, _), (UTC_TIME | GENERALIZED_TIME, _), rest @ ..] = &fields[..]
+    else {
+        return None;
+    };
+    let entries = rest.iter().find(|(tag, _)| *tag == SEQUENCE).map_or(&[][..], |(_, all)| all);
     let serial =
         |(_, entry)| values(entry).find(|(tag, _)| *tag == INTEGER).map(|(_, bytes)| bytes.into());
-    values(entries.map_or(&[], |(_, entries)| entries)).map(serial).collect()
+    is_read(entries).then(|| values(entries).map(serial).collect())?
 }
 
 fn time(tag: u8, text: &[u8]) -> Option<SystemTime> {
@@ -244,6 +259,23 @@ mod tests {
         let validity = encode(SEQUENCE, &[&date, &date]);
         let fields = [&[INTEGER, 1, 1][..], &empty, &empty, &validity, &encode(SEQUENCE, sets)];
         encode(SEQUENCE, &[&encode(SEQUENCE, &fields)])
+    }
+
+    #[test]
+    fn lists_of_both_versions_are_read_whole_or_not_at_all() {
+        let (empty, date) = (encode(SEQUENCE, &[]), encode(UTC_TIME, &[b"300101000000Z"]));
+        let entry = encode(SEQUENCE, &[&[INTEGER, 1, 7], &date]);
+        for version in [&[][..], &[INTEGER, 1, 1]] {
+            let list = |entries: &[u8]| {
+                encode(SEQUENCE, &[&encode(SEQUENCE, &[version, &empty, &empty, &date, entries])])
+            };
+            assert_eq!(revoked(&list(&[])), Some(vec![]));
+            assert_eq!(revoked(&list(&encode(SEQUENCE, &[&entry]))), Some(vec![vec![7]]));
+            assert_eq!(revoked(&list(&encode(SEQUENCE, &[&entry, &entry[..5]]))), None);
+            assert_eq!(revoked(&list(&[SEQUENCE, 9, 0])), None);
+        }
+        assert_eq!(revoked(&with_subject(&[])), None);
+        assert_eq!(revoked(&encode(SEQUENCE, &[&empty])), None);
     }
 
     #[test]

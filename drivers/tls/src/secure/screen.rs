@@ -102,6 +102,18 @@ impl Screen {
 pub(super) struct Screened<V: ?Sized> {
     pub(super) verifier: Arc<V>,
     pub(super) screen: Arc<Screen>,
+    /// Serial numbers that are revoked whatever their issuer, while this configuration is in use.
+    pub(super) serials: BTreeSet<Vec<u8>>,
+}
+
+impl<V: ?Sized> Screened<V> {
+    fn check(&self, own: &CertificateDer<'_>, above: &[CertificateDer<'_>]) -> Result<(), Error> {
+        let mut chain = [own].into_iter().chain(above).filter_map(|shown| der::serial(shown));
+        if chain.any(|serial| self.serials.contains(serial)) {
+            return Err(CertificateError::Revoked.into());
+        }
+        self.screen.check(own, above)
+    }
 }
 
 /// Implements the methods for signatures by those of the field `verifier`.
@@ -141,7 +153,7 @@ impl ServerCertVerifier for Screened<dyn ServerCertVerifier> {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let verified = self.verifier.verify_server_cert(own, above, host, ocsp, now)?;
-        self.screen.check(own, above).map(|()| verified)
+        self.check(own, above).map(|()| verified)
     }
 
     delegate_signatures!();
@@ -163,7 +175,7 @@ impl ClientCertVerifier for Screened<dyn ClientCertVerifier> {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let verified = self.verifier.verify_client_cert(own, above, now)?;
-        self.screen.check(own, above).map(|()| verified)
+        self.check(own, above).map(|()| verified)
     }
 
     delegate_signatures!();

@@ -1,9 +1,11 @@
 //! Reads the TLS files, and parses their PEM.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject;
 use synod_error::ErrorMessage;
 
@@ -91,6 +93,19 @@ pub(super) fn all<T: PemObject>(
     let all: Result<Vec<T>, _> = T::pem_slice_iter(text).collect();
     let all = all.map_err(|error| Defect::BadPem(ErrorMessage::new(error)).of(path))?;
     if all.is_empty() { Err(Defect::Lacks(what).of(path)) } else { Ok(all) }
+}
+
+/// The serial numbers in a file of revocation lists, for etcd's rule. Its `checkCRL` compares only
+/// these, and checks no issuer, signature or date. It reads PEM and DER up to 3.5, and then only DER.
+pub(super) fn revoked_serials(path: &Path, text: &[u8]) -> Result<BTreeSet<Vec<u8>>, Error> {
+    if let Some(serials) = der::revoked(text) {
+        return Ok(serials.into_iter().collect());
+    }
+    let mut serials = BTreeSet::new();
+    for list in all::<CertificateRevocationListDer<'_>>(path, text, "revocation list in DER or")? {
+        serials.extend(der::revoked(&list).ok_or_else(|| Defect::DamagedList.of(path))?);
+    }
+    Ok(serials)
 }
 
 pub(super) fn describe(path: &Path, certificate: &[u8]) -> Result<Certificate, Error> {

@@ -150,3 +150,65 @@ async fn the_public_certificate_is_for_the_names_that_only_it_has() {
         assert!(dialled.is_ok() && accepted.is_ok(), "{host}: {dialled:?}");
     }
 }
+
+/// Rewrites a list as version 1, without extensions. The signature is then wrong, which etcd ignores.
+fn as_version_1(list: &[u8]) -> Vec<u8> {
+    /// The length of a value's tag and length, and that of its contents.
+    fn lengths(value: &[u8]) -> (usize, usize) {
+        match value[1] {
+            0x81 => (3, value[2].into()),
+            0x82 => (4, u16::from_be_bytes([value[2], value[3]]).into()),
+            short => (2, short.into()),
+        }
+    }
+    let signed = &list[lengths(list).0..];
+    let (head, length) = lengths(signed);
+    let (mut rest, mut kept) = (&signed[head..head + length], Vec::new());
+    while !rest.is_empty() {
+        let (head, length) = lengths(rest);
+        // The version is an integer, and the extensions have the tag 0xa0.
+        if ![0x02, 0xa0].contains(&rest[0]) {
+            kept.extend(&rest[..head + length]);
+        }
+        rest = &rest[head + length..];
+    }
+    let sequence = |all: &[u8]| [&[0x30, 0x81, u8::try_from(all.len()).unwrap()], all].concat();
+    sequence(&sequence(&kept))
+}
+
+#[tokio::test]
+async fn under_etcds_rule_lists_count_in_every_form_and_an_older_one_undoes_a_revocation() {
+    use base64::prelude::{BASE64_STANDARD, Engine};
+    use rustls::pki_types::CertificateRevocationListDer;
+    use rustls::pki_types::pem::PemObject;
+
+    let cluster = Cluster::new();
+    let path = cluster.path(REVOKED);
+    let older = fs::read(&path).unwrap();
+    cluster.authority.issue("bo", Subject::User, YEAR).unwrap();
+    cluster.authority.revoke("bo").unwrap();
+    let version_2 = CertificateRevocationListDer::from_pem_file(&path).unwrap().to_vec();
+    let version_1 = as_version_1(&version_2);
+    let pem = |list: &[u8]| {
+        let text = BASE64_STANDARD.encode(list);
+        format!("-----BEGIN X509 CRL-----\n{text}\n-----END X509 CRL-----\n").into_bytes()
+    };
+    let policy =
+        crate::Policy { requires_certificate: true, revokes_by_serial: true, ..Default::default() };
+    let start = || Tls::server_with(cluster.files("one"), policy.clone());
+
+    for list in [pem(&version_1), pem(&version_2), version_1, version_2.clone()] {
+        fs::write(&path, list).unwrap();
+        let server = start().unwrap();
+        assert!(is_revoked(&cluster, "bo", &server).await);
+        let ann = client(Files { revoked: None, ..cluster.files("ann") });
+        assert!(handshake(&ann, Some(&server)).await.is_ok());
+
+        fs::write(&path, &older).unwrap();
+        server.refresh().unwrap().unwrap();
+        assert!(!is_revoked(&cluster, "bo", &server).await);
+    }
+
+    fs::write(&path, &version_2[..version_2.len() - 1]).unwrap();
+    assert!(start().unwrap_err().to_string().contains("no revocation list in DER or in PEM"));
+}

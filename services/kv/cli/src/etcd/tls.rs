@@ -47,9 +47,10 @@ fn is_legacy(name: &str) -> bool {
     }
 }
 
-/// The versions and the cipher suites, which hold for clients and peers alike.
+/// The versions, the cipher suites and the form of revocation lists, which hold for clients and peers alike.
 fn policy(flags: &Flags) -> Result<Policy, ErrorMessage> {
     let mut policy = Policy::default();
+    policy.revokes_by_serial = true;
     policy.refuses_tls12 = flags.text("tls-min-version") == Some("TLS1.3");
     policy.refuses_tls13 = flags.text("tls-max-version") == Some("TLS1.2");
     if policy.refuses_tls12 && policy.refuses_tls13 {
