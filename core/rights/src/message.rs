@@ -1,6 +1,6 @@
 //! Requests and responses for administrators. They hold only hashes of passwords and tokens.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
@@ -99,6 +99,35 @@ pub enum Command {
     Revoke(String, Vec<Permission>),
     /// Removes a role, also from its users.
     RemoveRole(String),
+}
+
+impl Command {
+    /// This command with [whole paths](Permission::with_whole_path). `holds` tells whether a role has
+    /// a permission. Call it before proposing: the state machine takes every prefix as it is, so
+    /// that the logs of earlier releases keep their meaning.
+    #[must_use]
+    pub fn with_whole_paths(self, holds: impl Fn(&str, &Permission) -> bool) -> Self {
+        match self {
+            Self::Grant(role, permissions) => {
+                Self::Grant(role, permissions.iter().map(Permission::with_whole_path).collect())
+            }
+            Self::Revoke(role, permissions) => {
+                // An earlier release has stored the path as it was typed. A role that has both forms
+                // loses both, or the right would only seem to be revoked.
+                let mut revoked = BTreeSet::new();
+                for typed in permissions {
+                    let whole = typed.with_whole_path();
+                    let is_held_as_typed = holds(&role, &typed);
+                    if !is_held_as_typed || holds(&role, &whole) {
+                        revoked.insert(whole);
+                    }
+                    revoked.extend(is_held_as_typed.then_some(typed));
+                }
+                Self::Revoke(role, revoked.into_iter().collect())
+            }
+            other => other,
+        }
+    }
 }
 
 /// The result of a command. An error gives the reason, and means that nothing was changed.

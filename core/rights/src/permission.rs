@@ -1,5 +1,6 @@
 //! Permissions, the needs of requests, and how they are matched.
 
+use alloc::format;
 use alloc::string::String;
 use core::fmt;
 use core::str::FromStr;
@@ -95,6 +96,21 @@ impl Permission {
     #[must_use]
     pub fn everything() -> Self {
         Self { service: "*".into(), prefix: String::new(), kind: Kind::Admin }
+    }
+
+    /// This permission as it is stored for a path. Requests name a path with a final slash, so the
+    /// prefix `/shop/` covers `/shop` and all below it, while `/shop` would cover `/shopping` too.
+    #[must_use]
+    pub fn with_whole_path(&self) -> Self {
+        if !["fs", "zookeeper"].contains(&self.service.as_str()) || self.prefix.is_empty() {
+            return self.clone();
+        }
+        let names = self.prefix.split('/').filter(|name| !name.is_empty());
+        let path = names.fold(String::from("/"), |path, name| format!("{path}{name}/"));
+
+        // The root of ZooKeeper remains a prefix, because `admin` without one passes all ACLs.
+        let is_everything = self.service == "fs" && path == "/";
+        Self { prefix: if is_everything { String::new() } else { path }, ..self.clone() }
     }
 
     /// Whether this permission allows a request that requires `need`.

@@ -128,6 +128,11 @@ impl Rights {
         Some((user, AccessKey::of(digest)?))
     }
 
+    /// Every permission, with its role.
+    pub fn grants(&self) -> impl Iterator<Item = (&str, &Permission)> {
+        self.roles.iter().flat_map(|(role, all)| all.iter().map(move |one| (role.as_str(), one)))
+    }
+
     /// The permissions of `name`; `None` if there is no such user, or the proof is no longer valid.
     #[must_use]
     pub fn standing(&self, name: &str, proof: &Proof) -> Option<Standing> {

@@ -164,3 +164,42 @@ fn a_batch_applies_only_at_its_revision_and_survives_a_snapshot() {
     apply(&mut rights, &Command::GrantRole("ann".into(), "readers".into())).unwrap();
     assert_eq!((allows(&rights), rights.revision()), (false, 4));
 }
+
+fn reads_path(service: &str, prefix: &str) -> Permission {
+    Permission { service: service.into(), ..reads(prefix) }
+}
+
+#[test]
+fn a_grant_on_a_path_covers_no_sibling() {
+    for (service, typed, stored) in [
+        ("zookeeper", "/shop", "/shop/"),
+        ("zookeeper", "shop//a/", "/shop/a/"),
+        ("zookeeper", "/", "/"),
+        ("zookeeper", "", ""),
+        ("fs", "/shop", "/shop/"),
+        ("fs", "/", ""),
+        ("kv", "/shop", "/shop"),
+    ] {
+        let grant = |prefix| Command::Grant("r".into(), vec![reads_path(service, prefix)]);
+        assert_eq!(grant(typed).with_whole_paths(|_, _| false), grant(stored));
+    }
+}
+
+#[test]
+fn revoking_a_path_takes_every_form_in_which_the_role_has_it() {
+    let all = |prefixes: &[&str]| {
+        Vec::from_iter(prefixes.iter().map(|prefix| reads_path("zookeeper", prefix)))
+    };
+    for stored in [&["/shop"][..], &["/shop/"], &["/shop", "/shop/"]] {
+        let mut rights = Rights::default();
+        apply(&mut rights, &Command::Grant("r".into(), all(stored))).unwrap();
+        let holds =
+            |role: &str, right: &Permission| rights.grants().any(|own| own == (role, right));
+
+        // The command, the node that it asks, and the leader each resolve the paths.
+        let revoke = Command::Revoke("r".into(), all(&["/shop"]));
+        let revoke = revoke.with_whole_paths(holds).with_whole_paths(holds);
+        apply(&mut rights, &revoke).unwrap();
+        assert_eq!(rights.grants().count(), 0, "{stored:?}");
+    }
+}

@@ -42,8 +42,8 @@ struct Right {
     kinds: Kinds,
     /// kv, queue, store, fs, cache, redis, zookeeper, tasks, jobs, cluster (members, metrics, doctor), auth (users and roles), backup, or '*' for all
     service: String,
-    /// Limit the permission to names with this prefix: keys of kv or redis, KEYSPACE/KEY of the store, a directory of fs
-    /// (/buckets/NAME/ for S3), apps of tasks, and `builtin`, `programs` or `users/NAME/` of jobs
+    /// Limit the permission to names with this prefix: keys of kv or redis, KEYSPACE/KEY of the store, a path of fs or
+    /// zookeeper with all below it (/buckets/NAME/ for S3), apps of tasks, and `builtin`, `programs` or `users/NAME/` of jobs
     prefix: Option<String>,
 }
 
@@ -56,16 +56,7 @@ fn kinds(text: &str) -> std::result::Result<Kinds, &'static str> {
 
 impl Right {
     fn permissions(&self) -> Vec<Permission> {
-        let prefix = match (&*self.service, self.prefix.as_deref().unwrap_or_default()) {
-            // `/data` must not mean `/database` too.
-            ("fs", path) => {
-                match path.split('/').filter(|name| !name.is_empty()).collect::<Vec<_>>() {
-                    names if names.is_empty() => String::new(),
-                    names => format!("/{}/", names.join("/")),
-                }
-            }
-            (_, prefix) => prefix.into(),
-        };
+        let prefix = self.prefix.clone().unwrap_or_default();
         let permission =
             |&kind| Permission { service: self.service.clone(), prefix: prefix.clone(), kind };
         self.kinds.0.iter().map(permission).collect()
@@ -74,12 +65,19 @@ impl Right {
 
 pub(crate) async fn run(RolesArgs { at, action }: RolesArgs) -> Result<()> {
     let nodes = at.nodes()?;
+    // Nodes of 0.1.6 store a path as they get it, so the command makes it whole too.
     let command = match action {
         Action::List => {
             return nodes.ask("list", "").await.map(|listing| list(&listing, nodes.json));
         }
-        Action::Grant(right) => Command::Grant(right.role.clone(), right.permissions()),
-        Action::Revoke(right) => Command::Revoke(right.role.clone(), right.permissions()),
+        Action::Grant(right) => {
+            Command::Grant(right.role.clone(), right.permissions()).with_whole_paths(|_, _| false)
+        }
+        Action::Revoke(right) => {
+            let Listing { roles, .. } = nodes.ask("list", "").await?;
+            Command::Revoke(right.role.clone(), right.permissions())
+                .with_whole_paths(|role, one| roles.get(role).is_some_and(|all| all.contains(one)))
+        }
         Action::Remove { role } => Command::RemoveRole(role),
     };
     nodes.change_and_print(&command).await

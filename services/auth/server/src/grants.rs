@@ -1,15 +1,14 @@
-//! Refuses grants that can never apply.
+//! Refuses grants that can never apply, and reports stored ones that cover more than their path.
 //!
 //! The node that is asked checks them, not the state machine: logs of earlier releases may hold such grants, and every
 //! node must apply those alike.
 
 use synod_error::{ErrorMessage, bail};
-use synod_rights::{AUTH, BACKUP, CLUSTER, Kind, Permission};
+use synod_lifecycle::Problem;
+use synod_rights::{AUTH, BACKUP, CLUSTER, Kind, Permission, Rights};
 
 /// Built-in services whose requests name no key or path, and so always need a right to the whole service.
 const WITHOUT_NAMES: [&str; 3] = [BACKUP, CLUSTER, AUTH];
-/// Built-in services whose names are paths.
-const WITH_PATHS: [&str; 2] = ["fs", "zookeeper"];
 
 /// Checks the permissions of one grant. `services` are the names that this program has, if they are known.
 pub(crate) fn check(
@@ -30,9 +29,6 @@ pub(crate) fn check(
         if !prefix.is_empty() && WITHOUT_NAMES.contains(&service) {
             bail!("rights on {service} cover all of it; leave out the prefix");
         }
-        if WITH_PATHS.contains(&service) && !prefix.is_empty() && !prefix.starts_with('/') {
-            bail!("a prefix of {service} begins with /");
-        }
         if service == "queue" && prefix == "default" {
             bail!("the default queue needs a right to all queues; leave out the prefix");
         }
@@ -50,6 +46,23 @@ pub(crate) fn check(
     Ok(())
 }
 
+/// The warning about paths that an earlier release has stored without a final slash.
+pub(crate) fn covering_siblings(rights: &Rights) -> Option<Problem> {
+    let is_wide = |right: &Permission| {
+        right.with_whole_path().prefix.strip_suffix('/') == Some(&right.prefix)
+    };
+    let narrow = |(role, Permission { service, prefix, kind }): (&str, &Permission)| {
+        let right = format!("{role} {} {service} '{}'", kind.name(), prefix.replace('\'', "'\\''"));
+        format!("`synod roles revoke {right} && synod roles grant {right}`")
+    };
+    let commands = Vec::from_iter(rights.grants().filter(|(_, right)| is_wide(right)).map(narrow));
+
+    let what = "permissions on paths also cover their siblings, as /shop covers /shopping";
+    let advice = "grant the siblings that are needed, and narrow each permission with its command";
+    let problem = Problem::warning("grants_cover_siblings", what, advice);
+    (!commands.is_empty()).then(|| problem.affecting(commands.len() as u64, commands))
+}
+
 fn applies(kind: Kind, service: &str) -> bool {
     match kind {
         _ if service == BACKUP => kind == Kind::Admin,
@@ -65,6 +78,9 @@ fn applies(kind: Kind, service: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use synod_consensus::{Index, StateMachine};
+    use synod_rights::Command;
+
     use super::*;
 
     fn grant(words: &str, services: Option<&[&str]>) -> Result<(), ErrorMessage> {
@@ -79,6 +95,25 @@ mod tests {
     }
 
     #[test]
+    fn a_stored_path_without_a_final_slash_is_reported_with_its_remedy() {
+        let mut rights = Rights::default();
+        let mut store = |service: &str, prefix: &str| {
+            let right =
+                Permission { service: service.into(), prefix: prefix.into(), kind: Kind::Read };
+            let mut command = Vec::new();
+            synod_codec::encode(&Command::Grant("shop".into(), vec![right]), &mut command);
+            rights.apply(Index(1), &command).unwrap();
+            covering_siblings(&rights).map(|problem| problem.affected)
+        };
+        for (service, prefix) in [("kv", "/a"), ("fs", ""), ("zookeeper", "/"), ("fs", "/a/")] {
+            assert_eq!(store(service, prefix), None, "{service} {prefix}");
+        }
+        let right = "shop read zookeeper '/shop'";
+        let remedy = format!("`synod roles revoke {right} && synod roles grant {right}`");
+        assert_eq!(store("zookeeper", "/shop"), Some(vec![remedy]));
+    }
+
+    #[test]
     fn a_grant_that_can_never_apply_is_refused_with_the_reason() {
         let services = Some(&["kv", "fs", "tasks", "jobs", "queue", "auth"][..]);
         for (words, why) in [
@@ -89,7 +124,6 @@ mod tests {
             ("watch queue", "no request to queue needs watch"),
             ("write jobs count", "is builtin, programs, or users/NAME/"),
             ("watch tasks", "no request to tasks needs watch"),
-            ("read fs data/", "begins with /"),
             ("read s3 photos/", "grant a right on fs"),
             ("read backup", "no request to backup needs read"),
             ("watch fs", "no request to fs needs watch"),

@@ -36,6 +36,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::clock::WorkerClocks;
 use crate::folder::Folder;
+use crate::grants;
 use crate::refusal::Refusal;
 use crate::routes::Group;
 use crate::settings::Settings;
@@ -218,6 +219,7 @@ impl Lifecycle for KeeperLifecycle {
         let mut health = Health::default();
         health.problems.extend(lock(&self.0.problems).values().cloned());
         health.problems.extend(lock(&self.0.worker_clocks).problem());
+        health.problems.extend(self.0.rights().as_ref().and_then(grants::covering_siblings));
         health
     }
 

@@ -278,9 +278,7 @@ async function addToken(page, user) {
 function grant(page, role) {
   const submit = (/** @type {FormData} */ data) => {
     const [name, service] = [role ?? data.get("role"), String(data.get("service"))];
-    let prefix = String(data.get("prefix"));
-    // As in `synod roles grant`, `/data` must not cover `/database`.
-    if (service === "fs" && prefix) prefix = `/${prefix}/`.replace(/\/+/g, "/").replace(/^\/$/, "");
+    const prefix = String(data.get("prefix"));
     const permissions = String(data.get("kinds"))
       .split(", ")
       .map((kind) => ({ kind, service, prefix }));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::Extension;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
-use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
+use axum::http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
@@ -34,24 +34,28 @@ const UNKNOWN: &str = "the change may or may not take effect";
 
 /// The names of the program's services.
 type Services = Arc<[&'static str]>;
+/// The rights, once the node has caught up after its start.
+type KnownRights = watch::Receiver<Option<Rights>>;
+type ChangeState = (Services, KnownRights, Arc<GroupAccounts>, Option<Arc<Keeper>>);
 pub(crate) type Group = Handle<Published, Oneshot<Published>>;
 
 /// The routes and accounts of the group, whose followers must forward proposals. Grants are refused
 /// on any but `services`. Call this within a runtime.
 pub(crate) fn shown(
     group: Group,
-    rights: watch::Receiver<Option<Rights>>,
+    rights: KnownRights,
     enforced: watch::Receiver<bool>,
     services: &[&'static str],
     keeper: Option<Arc<Keeper>>,
 ) -> Hosted {
-    let mut guard = Guard::new(rights);
+    let mut guard = Guard::new(rights.clone());
     let accounts = Arc::new(GroupAccounts::new(group.clone(), enforced, keeper.clone()));
     guard.accounts = Some(accounts.clone());
 
     tokio::spawn(open(group.clone()));
     let calls = Calls::new(group.clone());
-    let audited = from_fn_with_state((Services::from(services), accounts, keeper.clone()), change);
+    let state: ChangeState = (services.into(), rights, accounts, keeper.clone());
+    let audited = from_fn_with_state(state, change);
     let service = JsonService::new(AUTH, group.clone(), ())
         .route("/change", calls.write(|command: Command| command).layer(audited))
         .route("/list", calls.read(|(): ()| ()))
@@ -136,6 +140,16 @@ fn changes_own_password(caller: &Caller, headers: &HeaderMap, command: &Command)
     caller.is_restricted() && caller.is_valid() && caller.name() == Some(user) && is_shown
 }
 
+fn with_whole_paths(command: Command, rights: Option<&Rights>) -> Command {
+    // Without the rights, the stored form of a path is unknown. A wrong form fails in the log.
+    if rights.is_none() && matches!(command, Command::Revoke(..)) {
+        return command;
+    }
+    command.with_whole_paths(|role, right| {
+        rights.is_some_and(|rights| rights.grants().any(|grant| grant == (role, right)))
+    })
+}
+
 /// Refuses a command that the state machine would accept, but that must not be proposed.
 fn check(command: &Command, services: &[&'static str]) -> Result<(), ErrorMessage> {
     match command {
@@ -173,12 +187,12 @@ async fn add_role(accounts: &GroupAccounts, command: &Command) -> Response {
 
 /// Checks a change, and leaves a line in the audit log of the node that was asked.
 async fn change(
-    State((services, accounts, keeper)): State<(Services, Arc<GroupAccounts>, Option<Arc<Keeper>>)>,
+    State((services, rights, accounts, keeper)): State<ChangeState>,
     Extension(mut caller): Extension<Caller>,
     request: Request,
     next: Next,
 ) -> Response {
-    let (head, body) = request.into_parts();
+    let (mut head, body) = request.into_parts();
     let Ok(body) = to_bytes(body, MAX_BYTES).await else {
         return refuse(
             StatusCode::PAYLOAD_TOO_LARGE,
@@ -195,6 +209,9 @@ async fn change(
     {
         return denial.into_response();
     }
+    let command = command.map(|command| with_whole_paths(command, rights.borrow().as_ref()));
+    let body = command.as_ref().map_or(body, |command| json!(command).to_string().into());
+    head.headers.insert(CONTENT_LENGTH, body.len().into());
     if let Some(Err(why)) = command.as_ref().map(|command| check(command, &services)) {
         return refusal(&why.to_string());
     }
