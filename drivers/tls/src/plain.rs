@@ -19,7 +19,7 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::sync::{Arc, Mutex};
 
 use synod_error::{ErrorMessage, bail};
-use synod_io::socket::own_uid;
+use synod_io::socket::{is_ambiguous, own_uid};
 use synod_io::sync::lock;
 
 use hosts::MemberHosts;
@@ -27,6 +27,9 @@ pub use settings::PlainSettings;
 pub use source::Source;
 
 use crate::{DENIED, Stream};
+
+const AMBIGUOUS: &str =
+    "which this user namespace also reports for every user that it does not map";
 
 static INSTALLED: Mutex<Option<PlainAccess>> = Mutex::new(None);
 
@@ -65,9 +68,12 @@ impl PlainAccess {
     /// Applies these settings.
     ///
     /// # Errors
-    /// If a user does not exist, or a host is malformed.
+    /// If a user does not exist or cannot be recognised, or a host is malformed.
     pub fn new(settings: PlainSettings) -> Result<Self, ErrorMessage> {
         let uids = settings.uids()?;
+        if let Some(uid) = uids.iter().find(|uid| is_ambiguous(**uid)) {
+            bail!("local_users names the uid {uid}, {AMBIGUOUS}");
+        }
         let members = Arc::new(MemberHosts::new(&settings.trusted_hosts)?);
         Ok(Self(Arc::new(Shared { settings, uids, members, ..Shared::default() })))
     }
@@ -101,10 +107,19 @@ impl PlainAccess {
     /// Checks an address at which a port is to serve callers without TLS or a group key.
     ///
     /// # Errors
-    /// If other machines reach the address, and `insecure` is not set. `safe_way` is the advice for
-    /// securing this kind of process, such as "set up TLS with `synod init`".
+    /// If `insecure` is not set, and other machines reach the address or the process cannot recognise
+    /// its own user. `safe_way` is the advice for securing this kind of process, such as "set up TLS
+    /// with `synod init`".
     pub fn check_listen(&self, address: SocketAddr, safe_way: &str) -> Result<(), ErrorMessage> {
-        if self.is_insecure() || address.ip().to_canonical().is_loopback() {
+        if self.is_insecure() {
+            return Ok(());
+        }
+        // Such a process would refuse its owner, its peers and itself.
+        let uid = own_uid();
+        if is_ambiguous(uid) {
+            bail!("this process has the uid {uid}, {AMBIGUOUS}; use another uid, or {safe_way}");
+        }
+        if address.ip().to_canonical().is_loopback() {
             return Ok(());
         }
         bail!(
@@ -182,9 +197,11 @@ impl PlainAccess {
         match source {
             _ if self.is_owner(source) => Relation::Owner,
             Source::Host(ip) if self.0.members.contains(ip, may_wait).await => Relation::Member,
-            Source::User(_) | Source::Host(_) | Source::Proxy | Source::Unknown => {
-                Relation::Stranger
-            }
+            Source::User(_)
+            | Source::Unmapped
+            | Source::Host(_)
+            | Source::Proxy
+            | Source::Unknown => Relation::Stranger,
         }
     }
 
@@ -255,16 +272,20 @@ impl Stranger {
     #[must_use]
     pub fn reason(&self) -> String {
         let source = self.0;
-        let name_it = match source {
-            Source::Host(_) => "SYNOD_TRUSTED_HOSTS to name further machines",
-            Source::User(_) | Source::Proxy | Source::Unknown => {
-                "SYNOD_LOCAL_USERS to name further users"
+        let way_in = match source {
+            Source::Host(_) => "start the server with SYNOD_TRUSTED_HOSTS to name further machines",
+            Source::User(_) | Source::Unmapped | Source::Proxy => {
+                "start the server with SYNOD_LOCAL_USERS to name further users"
+            }
+            Source::Unknown => {
+                "open the link with a token that `synod ui`, `synod lab` or the job prints in a \
+                 terminal if this is a browser outside the server's system (as under WSL)"
             }
         };
         format!(
             "without TLS, the server serves only its own user and root, and the caller is {source}; \
-             call as one of those, set up TLS and users with `synod init`, give the service a \
-             password, or start the server with {name_it}, or with SYNOD_INSECURE=true"
+             call as one of those, {way_in}, set up TLS and users with `synod init`, give the \
+             service a password, or start the server with SYNOD_INSECURE=true"
         )
     }
 }
@@ -304,6 +325,7 @@ mod tests {
             (host("198.51.100.255"), Relation::Member),
             (host("198.51.101.0"), Relation::Stranger),
             (host("192.0.2.3"), Relation::Stranger),
+            (Source::Unmapped, Relation::Stranger),
             (Source::Proxy, Relation::Stranger),
             (Source::Unknown, Relation::Stranger),
         ] {

@@ -14,6 +14,7 @@ mod netstat;
 mod proc_net;
 #[cfg(target_os = "linux")]
 mod sock_diag;
+mod unmapped;
 
 #[cfg(all(unix, not(target_os = "linux")))]
 use lsof as system;
@@ -21,6 +22,7 @@ use lsof as system;
 use netstat as system;
 #[cfg(target_os = "linux")]
 use sock_diag as system;
+pub use unmapped::is_ambiguous;
 
 /// The transport protocol of a socket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,7 +34,8 @@ pub enum Transport {
 }
 
 /// The uid of the process that has opened the socket at `address`, whose other end is `peer`. A TCP
-/// listener has a peer with port 0. Returns `None` if no process holds such a socket any more.
+/// listener has a peer with port 0. Returns `None` if no process holds such a socket any more. The uid
+/// may be [ambiguous](is_ambiguous).
 ///
 /// # Errors
 /// If the system does not answer.

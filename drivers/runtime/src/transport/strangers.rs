@@ -44,7 +44,9 @@ pub(super) async fn check_caller(connector: &Connector, stream: &Stream) -> Resu
             "{ip} is no member's address; if a member calls from there, as behind NAT, name it in \
              `trusted_hosts` or SYNOD_TRUSTED_HOSTS, or use TLS"
         )),
-        Source::User(_) | Source::Proxy => Failure::Untrusted(Stranger(source).reason()),
+        Source::User(_) | Source::Unmapped | Source::Proxy => {
+            Failure::Untrusted(Stranger(source).reason())
+        }
     })
 }
 
@@ -73,7 +75,7 @@ pub(crate) fn check_listener(
     match source {
         Source::Host(_) => Ok(()),
         _ if access.is_owner(source) => Ok(()),
-        Source::User(_) => Err(Failure::Untrusted(format!(
+        Source::User(_) | Source::Unmapped => Err(Failure::Untrusted(format!(
             "{source} has the peer's port; if the peer runs as that user, name it in `local_users`"
         ))),
         Source::Unknown | Source::Proxy => {

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
-use synod_io::socket::{Transport, is_lookup_cheap, owner};
+use synod_io::socket::{Transport, is_ambiguous, is_lookup_cheap, owner};
 use tokio::net::TcpStream;
 
 /// The request headers by which a proxy speaks for another caller.
@@ -22,6 +22,8 @@ const PROXY_HEADERS: [&str; 7] = [
 pub enum Source {
     /// A process of this machine, with this uid.
     User(u32),
+    /// A process of this machine, whose user this process's user namespace may not map.
+    Unmapped,
     /// Another machine.
     Host(IpAddr),
     /// A proxy. Its own user or address does not identify its client.
@@ -51,6 +53,7 @@ impl Source {
         let is_connection = transport == Transport::Tcp && own.port() != 0;
         let may_be_local = is_local || is_connection && is_lookup_cheap();
         match may_be_local.then(|| owner(transport, other, own)) {
+            Some(Ok(Some(uid))) if is_ambiguous(uid) => Self::Unmapped,
             Some(Ok(Some(uid))) => Self::User(uid),
             _ if is_local => Self::Unknown,
             _ => Self::Host(ip),
@@ -78,6 +81,7 @@ impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::User(uid) => write!(f, "the local user {uid}"),
+            Self::Unmapped => f.write_str("a local user that this user namespace does not map"),
             Self::Host(ip) => write!(f, "the machine {ip}"),
             Self::Proxy => f.write_str("behind a proxy"),
             Self::Unknown => f.write_str("unknown to the system, or has closed its socket"),

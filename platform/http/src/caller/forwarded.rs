@@ -56,6 +56,9 @@ enum Claim {
 #[serde(remote = "Source", rename_all = "snake_case")]
 enum SourceFormat {
     User(u32),
+    /// Sent as `Unknown`, because 0.1.6 would refuse the header. Both are strangers.
+    #[serde(rename(serialize = "unknown"))]
+    Unmapped,
     Host(IpAddr),
     Proxy,
     Unknown,
