@@ -8,6 +8,7 @@
 //! |---|---|---|
 //! | `/`, `/console/FILE`, `/console/pages/NAME.js` | `files` | the embedded contents of `web/`, and the services' pages |
 //! | `/console/session` | `session` | `GET` describes the user and the pages, `POST` logs in, `DELETE` logs out |
+//! | `/console/token` | `session` | `POST` gives the node's own user the token for [a link](synod_net::http::link) |
 //! | `/console/nodes/ID`, `/console/nodes/ID/ports` | `nodes` | the status and metrics of a member; the ports of its services |
 //! | `/console/doctor` | `doctor` | the findings of `synod doctor` |
 //!

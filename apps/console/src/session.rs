@@ -1,11 +1,11 @@
-//! `/console/session`: who the user is, login and logout.
+//! `/console/session`: who the user is, login and logout. `/console/token`: the token for a link.
 
 use axum::body::Bytes;
 use axum::extract::DefaultBodyLimit;
 use axum::http::header::SET_COOKIE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
 use axum::{Extension, Router};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -26,7 +26,13 @@ enum Login {
 
 pub(crate) fn routes() -> Router {
     let session = get(describe).post(log_in).delete(log_out);
-    Router::new().route("/console/session", session.layer(DefaultBodyLimit::max(MAX_LOGIN_BYTES)))
+    Router::new()
+        .route("/console/session", session.layer(DefaultBodyLimit::max(MAX_LOGIN_BYTES)))
+        .route("/console/token", post(token))
+}
+
+async fn token(Extension(context): Extension<RequestContext>, headers: HeaderMap) -> Response {
+    context.link_token(&headers).map(|token| json_response(&token.into())).into_response()
 }
 
 /// Answers `null` to a caller who must log in first.

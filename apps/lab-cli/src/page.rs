@@ -40,6 +40,9 @@ impl PageArgs {
     /// Prints the page's address, and opens it in a browser.
     pub(crate) fn announce(&self, url: &str, host: Host) {
         (host.print)(url);
+        if synod_io::host::is_private(std::io::stderr()) {
+            note(synod_lab_server::offer_link(url));
+        }
         if !self.no_open
             && let Err(why) = synod_io::host::open_in_browser(url)
         {

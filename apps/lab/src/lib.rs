@@ -9,6 +9,7 @@
 //! Commands reach only simulations in memory. Requests for another host name, or from another
 //! origin, are refused, so that a web site cannot use the server through the user's browser. So are
 //! other users of the machine, unless `SYNOD_LOCAL_USERS` names them or `SYNOD_INSECURE` is true.
+//! A browser outside this system needs [the link with a token](offer_link).
 
 mod recording;
 mod routes;
@@ -25,6 +26,7 @@ use std::time::Duration;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use synod_lab::{Catalogue, Course, Spec};
+use synod_net::http::link;
 use tokio::net::TcpListener;
 
 const MAX_CONNECTIONS: usize = 64;
@@ -43,6 +45,12 @@ pub type Files = fn(&str) -> Option<Cow<'static, [u8]>>;
 #[must_use]
 pub fn file(path: &str) -> Option<&'static [u8]> {
     FILES.iter().find(|(name, _)| *name == path).map(|(_, contents)| *contents)
+}
+
+/// The line that offers the page at `url` to a browser outside this system. It holds a secret.
+#[must_use]
+pub fn offer_link(url: &str) -> String {
+    link::offer(url, &link::token())
 }
 
 /// A server that listens, and does not answer yet.

@@ -11,6 +11,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use synod_io::sync::lock;
+use synod_net::http::link;
 use synod_rights::{AUTH, CLUSTER, Kind, Names};
 use synod_tls::{Credential, Source};
 
@@ -109,6 +110,21 @@ impl RequestContext {
             return None;
         }
         self.server.common.sessions.caller(headers, &self.auth.origin)
+    }
+
+    /// The token for [links](link) to this node.
+    ///
+    /// # Errors
+    /// Unless the kernel names the caller as an owner of the node, and the connection has no TLS.
+    pub fn link_token(&self, headers: &HeaderMap) -> Result<String, Unidentified> {
+        // A token gives an owner's rights, so neither `insecure` nor a login may lead to one.
+        let origin = self.auth.origin.of_request(headers);
+        if !origin.is_secure && self.server.security().plain_access().is_owner(origin.source) {
+            return Ok(link::token());
+        }
+        let why = "only the node's own user gets a link, and with TLS a browser logs in".to_owned();
+        self.server.security().audit("", origin.address, &why);
+        Err(Unidentified::Stranger(why))
     }
 
     /// Starts a browser's login session, and returns the value of `Set-Cookie`.

@@ -11,6 +11,7 @@ use hyper::body::Incoming;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
+use synod_net::http::link;
 use synod_net::{Arrival, Port};
 use synod_tls::{Refused, Stream, send_and_close};
 use tokio::net::TcpStream;
@@ -142,6 +143,14 @@ impl Connection {
             let why = "the node serves no HTTP at this IP address; see `http` in its configuration";
             return refuse(StatusCode::MISDIRECTED_REQUEST, why);
         }
+
+        if let Some(redirect) = link::open(&request, facts.origin.source) {
+            return redirect.map(Into::into);
+        }
+        // A link holds for one request, and not for the others on its connection.
+        let linked = link::enter(&mut request)
+            .map(|source| Arc::new(ConnectionAuth::new(facts.origin.clone().with_source(source))));
+        let auth = linked.as_ref().unwrap_or(auth);
 
         let context = RequestContext::new(server, slot, auth, &facts.buffers, &request);
         request.extensions_mut().insert(context);

@@ -15,6 +15,7 @@
 mod client;
 mod connect;
 pub mod founding;
+pub mod link;
 mod request;
 mod response;
 mod server;

@@ -1,5 +1,6 @@
 //! `synod ui`: prints the address of the web console, and opens it in a browser.
 
+use std::io;
 use std::time::Duration;
 
 use clap::Args;
@@ -9,11 +10,14 @@ use synod_cli::output::print_json;
 use synod_cli::program::program;
 use synod_cli::target::{ClusterArgs, Target};
 use synod_cli::{note, outln};
-use synod_net::http::{Client, Request, Timeouts};
+use synod_io::host::is_private;
+use synod_net::http::{Client, Request, Timeouts, link};
 use synod_tls::Connector;
 
 /// A host that is down must not delay the search for one that is up.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const TOKEN_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_TOKEN_BYTES: usize = 128;
 
 #[derive(Args, Debug)]
 pub(crate) struct UiArgs {
@@ -35,6 +39,10 @@ pub(crate) async fn run(args: UiArgs) -> Result<Exit> {
         outln!("{url}");
         if is_secure {
             note!("{}", how_to_log_in(""));
+        } else if is_private(io::stderr())
+            && let Some(offer) = offer_link(&address).await
+        {
+            note!("{offer}");
         }
     }
     if !args.no_open
@@ -43,6 +51,16 @@ pub(crate) async fn run(args: UiArgs) -> Result<Exit> {
         note!("no browser was opened: {why}");
     }
     Ok(Exit::Done)
+}
+
+/// The line with a link to the console at `address`, for a browser outside this system. A node gives
+/// no token if it is another user's or another machine's, or runs 0.1.6.
+pub(super) async fn offer_link(address: &str) -> Option<String> {
+    let client = Client::new(Connector::current(), Timeouts::new(CONNECT_TIMEOUT, TOKEN_TIMEOUT));
+    let response = client.send(address, &Request::post("/console/token", "")).await.ok()?;
+    let body = response.success().await.ok()?.bytes(MAX_TOKEN_BYTES).await.ok()?;
+    let token: String = serde_json::from_slice(&body).ok()?;
+    Some(link::offer(&format!("http://{address}/"), &token))
 }
 
 /// Instructions for a secure cluster. `cluster_flag` is appended to the command.

@@ -118,7 +118,7 @@ fn service() -> PossibleValuesParser {
 
 pub(crate) async fn run(mut args: UpArgs, log_format: LogFormat) -> Result<Exit> {
     if args.show {
-        return show(&args.dir);
+        return show(&args.dir).await;
     }
     args.access.install().map_err(|failure| failure.in_json(args.json))?;
     let settings = args.flags.prepare(&args.dir, &args.options());
@@ -127,7 +127,7 @@ pub(crate) async fn run(mut args: UpArgs, log_format: LogFormat) -> Result<Exit>
 }
 
 /// `synod up --show`: prints the text that the summary on a terminal shortens.
-fn show(dir: &Path) -> Result<Exit> {
+async fn show(dir: &Path) -> Result<Exit> {
     if holder(dir).is_none() {
         let what = format!(
             "no `synod up` runs a cluster in {}; start one, or name its directory with --dir",
@@ -135,7 +135,7 @@ fn show(dir: &Path) -> Result<Exit> {
         );
         return Err(Failure::new(Exit::Unreachable, what));
     }
-    output::show_guide(&Cluster::read(&dir.join(CLUSTER_FILE))?, dir);
+    output::show_guide(&Cluster::read(&dir.join(CLUSTER_FILE))?, dir).await;
     Ok(Exit::Done)
 }
 
@@ -199,7 +199,7 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
                     print_json(&json!({ "event": "ready", "leader": leader, "unrestored": unrestored }));
                 } else {
                     let how_to_stop = "Ctrl-C stops the cluster; the same command starts it again with its data.";
-                    output::show_how_to_use(leader, &unrestored, &cluster.described, &cluster.nodes.pids(), &args.dir, how_to_stop);
+                    output::show_how_to_use(leader, &unrestored, &cluster.described, &cluster.nodes.pids(), &args.dir, how_to_stop).await;
                 }
             }
             node = cluster.start_requested(&args.dir) => match cluster.start_again(&args.dir, node) {

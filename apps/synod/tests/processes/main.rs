@@ -80,6 +80,7 @@ mod tasks;
 mod torture;
 mod two_clusters;
 mod two_foundings;
+mod unknown_users;
 mod up;
 mod upgrade;
 mod usability;

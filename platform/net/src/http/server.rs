@@ -24,6 +24,8 @@ use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tower_service::Service;
 
+use super::link;
+
 /// The method, URI and headers of a request.
 pub use hyper::http::request::Parts as RequestHead;
 
@@ -44,8 +46,8 @@ pub fn connection_builder(idle_timeout: Option<Duration>) -> http1::Builder {
 }
 
 /// Serves plain HTTP with `service`, such as an axum `Router`, to the callers that the process's
-/// [rule](PlainAccess::admit) admits. Others get 403. Never returns. The limits are those of
-/// [`crate::serve`] and [`connection_builder`].
+/// [rule](PlainAccess::admit) admits, or that come by a [`link`]. Others get 403. Never returns.
+/// The limits are those of [`crate::serve`] and [`connection_builder`].
 pub async fn serve<S, B>(
     listener: TcpListener,
     max_connections: usize,
@@ -82,10 +84,15 @@ pub async fn serve_admitting<A, S, B>(
         let source = Source::of(&socket);
         let admit = admit.clone();
         let service = TowerToHyperService::new(service.clone());
-        let answer = service_fn(move |request: Request<Incoming>| {
+        let answer = service_fn(move |mut request: Request<Incoming>| {
+            let redirect = link::open(&request, source);
+            let source = link::enter(&mut request).unwrap_or(source);
             let verdict = admit(source.of_request(|name| request.headers().contains_key(name)));
             let service = service.clone();
             async move {
+                if let Some(redirect) = redirect {
+                    return Ok(redirect.map(Either::Right));
+                }
                 if let Err(why) = verdict.await {
                     return Ok(forbidden(why).map(Either::Right));
                 }

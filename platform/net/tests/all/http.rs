@@ -4,10 +4,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod_net::http::{
-    BackgroundServer, Client, Page, Request, Response, StatusCode, Timeouts, header,
+    BackgroundServer, Client, Page, Request, Response, StatusCode, Timeouts, header, link,
 };
 use synod_net::{Error, Outcome};
-use synod_tls::Connector;
+use synod_tls::{Connector, Source};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpSocket};
 
@@ -140,4 +140,38 @@ async fn a_server_refuses_a_request_that_a_proxy_has_passed_on() {
     assert_eq!(response.status(), StatusCode::FORBIDDEN);
     let body = response.bytes(1_000).await.unwrap();
     assert!(String::from_utf8_lossy(&body).contains("behind a proxy"), "{body:?}");
+}
+
+#[test]
+fn a_link_admits_only_with_its_path_and_its_cookie() {
+    let request = |path: &str, cookie: &str| {
+        hyper::Request::get(path).header(header::COOKIE, cookie).body(()).unwrap()
+    };
+    let own = Source::User(synod_io::socket::own_uid());
+    let opening = request(&format!("/a?token={}", link::token()), "");
+    let redirect = link::open(&opening, own).unwrap();
+    assert_eq!(redirect.headers()[header::LOCATION], "/a");
+    assert!(!redirect.headers().contains_key(header::SET_COOKIE));
+    for wrong in ["/a", "/a?token=", "/a?token=0"] {
+        assert!(link::open(&request(wrong, ""), Source::Unknown).is_none(), "{wrong}");
+    }
+
+    let redirect = link::open(&opening, Source::Unknown).unwrap();
+    let [page, set_cookie] = [header::LOCATION, header::SET_COOKIE]
+        .map(|name| redirect.headers()[name].to_str().unwrap());
+    let (cookie, attributes) = set_cookie.split_once("; ").unwrap();
+    assert!(attributes.starts_with(&format!("Path={}; HttpOnly", page.strip_suffix('a').unwrap())));
+    assert!(page.len() > 16 && !page.contains(&link::token()));
+
+    let with_query = format!("{page}?b");
+    for (path, cookie, source, route) in [
+        (&*with_query, &*format!("synod-link=0; {cookie}"), Some(own), "/a?b"),
+        (page, "synod-link=0", None, "/a"),
+        ("/a", cookie, None, "/a"),
+        ("/link-list", cookie, None, "/link-list"),
+    ] {
+        let mut request = request(path, cookie);
+        assert_eq!(link::enter(&mut request), source, "{path} {cookie}");
+        assert_eq!(request.uri(), route);
+    }
 }

@@ -74,6 +74,9 @@ impl Progress {
             self.has_begun = true;
             let page = status.page.as_ref().map_or(String::new(), |page| format!(", {page}"));
             writeln!(out, "job {}{page}", status.id).ok();
+            if let Some(link) = &status.link {
+                writeln!(out, "{link}").ok();
+            }
         }
         if status.state == State::Running {
             write!(out, "\r\x1b[K{}", status.line()).ok();

@@ -228,6 +228,7 @@ impl Coordinator<'_> {
             elapsed_ms: self.earlier.elapsed_ms + elapsed.as_millis() as u64,
             left_ms: None,
             page: self.page.as_ref().map(Page::url),
+            link: self.page.as_ref().map(Page::offer_link),
             output: self.plan.spec.output.clone(),
             output_bytes: 0,
         };

@@ -1,5 +1,5 @@
 //! The status page of a running job: progress, workers and failures. Served on loopback only, to the
-//! job's own user and root.
+//! job's own user and root, and to a browser that has [the link](http::link).
 
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
@@ -35,6 +35,10 @@ impl Page {
 
     pub(crate) fn url(&self) -> String {
         format!("http://{}", self.server.address())
+    }
+
+    pub(crate) fn offer_link(&self) -> String {
+        http::link::offer(&format!("{}/", self.url()), &http::link::token())
     }
 
     pub(crate) fn show(&self, status: &Status) {
@@ -80,7 +84,7 @@ fn page(status: &Status) -> String {
         let attempt = worker.attempt.as_deref().unwrap_or("");
         let slow = if worker.is_slow { "<b>slow; has a backup attempt</b>" } else { "" };
         format!(
-            "<tr><td>{}<td>{}<td><a href=\"/task/{attempt}\">{attempt}</a><td>{} %<td>{}<td>{slow}",
+            "<tr><td>{}<td>{}<td><a href=\"task/{attempt}\">{attempt}</a><td>{} %<td>{}<td>{slow}",
             worker.number,
             worker.pid,
             worker.percent,
@@ -89,7 +93,7 @@ fn page(status: &Status) -> String {
     });
     let failures = status.failures.iter().rev().take(50).map(|failed| {
         let (attempt, why) = (&failed.attempt, Escaped(&failed.why));
-        format!("<tr><td><a href=\"/task/{attempt}\">{attempt}</a><td><pre>{why}</pre>")
+        format!("<tr><td><a href=\"task/{attempt}\">{attempt}</a><td><pre>{why}</pre>")
     });
     let counters = status.counters.iter();
     let counters = counters.map(|(name, count)| format!("<tr><td>{}<td>{count}", Escaped(name)));

@@ -48,6 +48,9 @@ pub struct Status {
     pub left_ms: Option<u64>,
     /// The URL of the status page, while the job runs.
     pub page: Option<String>,
+    /// The line with the page's token. It is a secret, so only the coordinator's own process has it.
+    #[serde(skip)]
+    pub link: Option<String>,
     /// The path of the result.
     #[serde(default, with = "crate::stored_path")]
     pub output: Option<PathBuf>,

@@ -125,7 +125,8 @@ async fn until_ready(detached: &mut Background, args: &UpArgs, cluster: &Cluster
                             &pids,
                             dir,
                             &how_to_stop,
-                        );
+                        )
+                        .await;
                     }
                     return Ok(Exit::Done);
                 }

@@ -35,17 +35,29 @@ pub(super) struct Guide<'a> {
     services: Vec<Service>,
     /// The flag with which commands reach the cluster. Empty if they need none.
     cluster_flag: String,
+    /// The line with the console's token, if it may be printed.
+    link: Option<String>,
 }
 
 impl<'a> Guide<'a> {
-    pub(super) fn of(cluster: &'a Cluster, dir: &'a Path) -> Self {
+    pub(super) async fn of(cluster: &'a Cluster, dir: &'a Path) -> Self {
         let files = cluster.nodes.iter().map(|node| layout::node_file(dir, node.id));
         let files = Vec::from_iter(files.filter_map(|file| Node::read(&file).ok()));
         let cluster_flag = match reached_by_default(dir) {
             true => String::new(),
             false => format!(" --cluster {}", shell_quote(&dir.join(layout::CLUSTER_FILE))),
         };
-        Self { cluster, dir, files, services: services(cluster, dir), cluster_flag }
+        let services = services(cluster, dir);
+        let mut guide = Self { cluster, dir, files, services, cluster_flag, link: None };
+
+        // A secure cluster has logins instead.
+        if cluster.tls.is_none()
+            && synod_io::host::is_private(std::io::stdout())
+            && let Some(http) = guide.http_address()
+        {
+            guide.link = crate::commands::ui::offer_link(http).await;
+        }
+        guide
     }
 
     /// Every address, key and example. Each text is printed with a newline.
@@ -109,6 +121,7 @@ impl<'a> Guide<'a> {
         let url = startup.secured("curl", &format!("http://{http}/"));
 
         let mut texts = vec![format!("Console: {}", startup.strong(&url))];
+        texts.extend(self.link.clone());
         if self.cluster.tls.is_some() {
             texts.push(crate::commands::ui::how_to_log_in(&self.cluster_flag));
         }

@@ -60,7 +60,7 @@ fn headline(cluster: &Cluster, dir: &Path) -> String {
 
 /// Prints the console's address and example commands for this cluster, and `how_to_stop` last.
 /// A terminal gets a summary if the whole text would not fit on one screen.
-pub(super) fn show_how_to_use(
+pub(super) async fn show_how_to_use(
     leader: u64,
     unrestored: &[String],
     cluster: &Cluster,
@@ -95,7 +95,7 @@ pub(super) fn show_how_to_use(
     }
     closing.push(how_to_stop.to_owned());
 
-    let guide = Guide::of(cluster, dir);
+    let guide = Guide::of(cluster, dir).await;
     let mut body = guide.full();
     if io::stdout().is_terminal() {
         // The headline was printed before the cluster was ready, and shares the screen.
@@ -113,8 +113,8 @@ pub(super) fn show_how_to_use(
 }
 
 /// Prints all addresses, keys and example commands of this cluster.
-pub(super) fn show_guide(cluster: &Cluster, dir: &Path) {
-    for line in Guide::of(cluster, dir).full() {
+pub(super) async fn show_guide(cluster: &Cluster, dir: &Path) {
+    for line in Guide::of(cluster, dir).await.full() {
         outln!("{line}");
     }
 }
