@@ -57,10 +57,17 @@ impl ResourceLimiter for Limit {
         &mut self,
         _: usize,
         desired: usize,
-        _: Option<usize>,
+        most: Option<usize>,
     ) -> wasmtime::Result<bool> {
+        // The module's own maximum is checked here, so that only the host can fail a growth later.
         self.was_reached = desired as u64 > self.memory_bytes;
-        Ok(!self.was_reached)
+        Ok(!self.was_reached && most.is_none_or(|most| desired <= most))
+    }
+
+    /// Halts the replica. By default the guest would get -1, which no log records and no replay repeats.
+    /// Tables need no such method, because wasmtime fails the call if their allocation fails.
+    fn memory_grow_failed(&mut self, error: wasmtime::Error) -> wasmtime::Result<()> {
+        wasmtime::bail!("this host has refused it more memory ({error:#})")
     }
 
     fn table_growing(
@@ -378,9 +385,55 @@ fn describe(error: &wasmtime::Error, limit: &Limit) -> Result<String> {
 
 #[cfg(test)]
 mod tests {
-    use wasm_encoder::{EntityType, ImportSection, TypeSection, ValType};
+    use wasm_encoder::{
+        CodeSection, EntityType, ExportKind, ExportSection, FunctionSection, ImportSection,
+        MemorySection, MemoryType, TypeSection, ValType,
+    };
 
     use super::*;
+
+    /// The result of `memory.grow` in a guest of one page, on a host that has room for four.
+    fn grow(pages: i32, maximum: Option<u64>, limit_pages: u64) -> Result<i32> {
+        let mut types = TypeSection::new();
+        types.ty().function([], [ValType::I32]);
+        let memory = MemoryType {
+            minimum: 1,
+            maximum,
+            memory64: false,
+            shared: false,
+            page_size_log2: None,
+        };
+        let mut body = wasm_encoder::Function::new([]);
+        body.instructions().i32_const(pages).memory_grow(0).end();
+        let mut encoded = wasm_encoder::Module::new();
+        encoded.section(&types).section(FunctionSection::new().function(0));
+        encoded.section(MemorySection::new().memory(memory));
+        encoded.section(ExportSection::new().export("grow", ExportKind::Func, 0));
+        encoded.section(CodeSection::new().function(&body));
+
+        let mut config = Config::new();
+        config.memory_reservation(4 * PAGE_BYTES).memory_may_move(false);
+        let engine = Engine::new(&config).unwrap();
+        let module = Module::from_binary(&engine, &encoded.finish()).unwrap();
+        let memory_bytes = limit_pages * PAGE_BYTES;
+        let mut store =
+            Store::new(&engine, Limit { memory_bytes, was_reached: false, table_elements: 0 });
+        store.limiter(|limit| limit);
+
+        let instance = wasmtime::Instance::new(&mut store, &module, &[]).unwrap();
+        let grow = instance.get_typed_func(&mut store, "grow").unwrap();
+        grow.call(&mut store, ()).map_err(|error| describe(&error, store.data()).unwrap_err())
+    }
+
+    #[test]
+    fn a_guest_sees_only_the_refusals_of_memory_that_every_host_repeats() {
+        assert_eq!(grow(3, None, 16).unwrap(), 1);
+        for (pages, maximum, limit_pages) in [(3, None, 2), (3, Some(2), 16), (-1, None, 1 << 16)] {
+            assert_eq!(grow(pages, maximum, limit_pages).unwrap(), -1);
+        }
+        let halt = grow(8, None, 16).unwrap_err().to_string();
+        assert!(halt.contains("this host has refused it more memory"), "{halt}");
+    }
 
     #[test]
     fn a_module_that_imports_every_function_links() {
