@@ -1,10 +1,11 @@
 //! `synod vm run`.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, IsTerminal};
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::{block_on, note};
@@ -215,8 +216,9 @@ fn setup(
         ..Setup::default()
     };
     let (mut room_bytes, mut roots) = (setup.disk_bytes, Vec::<PathBuf>::new());
+    check_guest_paths(dirs)?;
     for dir in dirs {
-        let (host, guest) = dir.split_once("::").unwrap_or((dir, dir));
+        let (host, guest) = split_dir(dir);
         setup
             .folders
             .push(folders::read(Path::new(host), guest, &mut room_bytes).map_err(failure)?);
@@ -246,6 +248,27 @@ fn setup(
         setup.env.push(format!("LISTEN_FD={}", descriptors.collect::<Vec<_>>().join(",")));
     }
     Ok((setup, roots))
+}
+
+/// The path on the host, and that in the guest.
+fn split_dir(dir: &str) -> (&str, &str) {
+    dir.split_once("::").unwrap_or((dir, dir))
+}
+
+/// Refuses two folders at one path of the guest. Its working directory is `/`, so wasi-libc takes `.` for `/`.
+fn check_guest_paths(dirs: &[String]) -> Result<()> {
+    let mut taken = BTreeMap::new();
+    for dir in dirs {
+        let parts = Path::new(split_dir(dir).1).components();
+        let path = parts.filter(|part| !matches!(part, Component::RootDir | Component::CurDir));
+        if let Some(other) = taken.insert(PathBuf::from_iter(path), dir) {
+            return Err(Failure::usage(format!(
+                "--dir {dir} would hide --dir {other}, because both have one path in the guest; \
+                 give one of them another with HOST::GUEST"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Locks the named home, or the first free one that is named after the module.
@@ -294,5 +317,21 @@ pub(crate) fn take(named: Option<Home>, args: &GuestArgs) -> Result<(Home, File)
             return Ok((home, lock));
         }
         number += 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn two_folders_at_one_path_of_the_guest_are_refused() {
+        let check = |dirs: [&str; 2]| check_guest_paths(&dirs.map(String::from));
+        for dirs in [["x::/", "."], ["./", "x::/"], ["x::/data/", "./data"], ["x::a", "y::a"]] {
+            assert!(check(dirs).is_err(), "{dirs:?}");
+        }
+        for dirs in [["x::/", "data"], ["x::/a", "y::/a/b"], [".", "../x"]] {
+            assert!(check(dirs).is_ok(), "{dirs:?}");
+        }
     }
 }

@@ -126,6 +126,7 @@ fn invalid_modules_and_options_are_refused_and_leave_no_files() {
     sandbox.expect("run --dir none COUNTER", 6, "cannot read none");
     fs::create_dir_all(sandbox.path("outer/inner")).unwrap();
     sandbox.expect("run --dir outer::/a --dir outer/inner::/b COUNTER", 2, "overlaps another");
+    sandbox.expect("run --dir outer::/ --dir . COUNTER", 2, "--dir . would hide --dir outer::/");
     sandbox.expect("run --name ../up COUNTER", 2, "is not a valid name");
     sandbox.expect("run --arbiter store COUNTER", 5, "no cluster is running");
     sandbox.expect("replay bad.wasm", 6, "is not a log of a virtual machine");
