@@ -9,6 +9,7 @@
 
 mod decision;
 mod presence;
+mod relay_watch;
 mod supervisor;
 
 use std::fs::{self, File};

@@ -84,6 +84,12 @@ pub(super) async fn serve(listener: TcpListener, key: u128, latest: watch::Recei
     tokio::join!(admit(listener, key, admitted), answer);
 }
 
+/// The report of a relay or a replica, if it answers in time.
+pub(super) async fn ask_member(address: SocketAddr, key: u128) -> Option<Report> {
+    let call = control::call(address, key, Command::Report);
+    timeout(QUERY_TIMEOUT, call).await.ok()?.ok()?.0.ok()
+}
+
 impl Group {
     /// The reports of the members on this host, each with its address.
     pub(super) async fn ask_own_members(&self) -> Vec<(SocketAddr, Report)> {
@@ -92,10 +98,7 @@ impl Group {
         let addresses = known.addresses.iter().filter_map(|address| address.parse().ok());
         let mut queries = JoinSet::new();
         for address in addresses.filter(|address| is_own(*address)) {
-            queries.spawn(async move {
-                let call = control::call(address, known.key, Command::Report);
-                Some((address, timeout(QUERY_TIMEOUT, call).await.ok()?.ok()?.0.ok()?))
-            });
+            queries.spawn(async move { Some((address, ask_member(address, known.key).await?)) });
         }
         queries.join_all().await.into_iter().flatten().collect()
     }

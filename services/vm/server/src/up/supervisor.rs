@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::decision::{Decision, Survey};
 use super::presence::{self, Member, Presence, Stage};
+use super::relay_watch::RelayWatch;
 use super::{FORCE, Group, SUPERVISOR, TASK, Task, has_request, waits_for_owner};
 use crate::control::Report;
 use crate::relay::{Settings, backoff, launch};
@@ -26,8 +27,6 @@ pub(super) const SEARCH_INTERVAL: Duration = Duration::from_millis(250);
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// A child that has run for this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(5);
-/// The time without a relay after which the first host starts one. Each further host waits this much longer.
-const RELAY_DELAY: Duration = Duration::from_secs(2);
 /// The time for which a relay that reaches no replica is kept. Its clients survive a short partition.
 const IDLE_RELAY_TIME: Duration = Duration::from_secs(30);
 /// Maximum wait for the relay to write the folders after the guest has ended.
@@ -92,9 +91,9 @@ struct Supervisor<'a> {
     /// The end that the home had when this supervisor started, until the home has had another state.
     /// Only a later end makes the supervisor exit.
     old_end: Option<(Option<Outcome>, bool)>,
-    /// The last time at which this host reached a guest, and at which that guest had a relay.
+    /// The last time at which this host reached a guest.
     saw_guest_at: Instant,
-    saw_relay_at: Instant,
+    relay_watch: RelayWatch,
     presence: watch::Sender<Presence>,
     notify: fn(&str),
     last_notice: String,
@@ -132,7 +131,7 @@ impl Group {
             task: None,
             old_end: end_of(&self.home()),
             saw_guest_at: Instant::now(),
-            saw_relay_at: Instant::now(),
+            relay_watch: RelayWatch::default(),
             presence,
             notify,
             last_notice: String::new(),
@@ -252,7 +251,7 @@ impl Supervisor<'_> {
             }
         }
 
-        self.keep_relay(&home, live.map(|index| &reports[index].1))?;
+        self.keep_relay(&home, live.map(|index| &reports[index].1)).await?;
         Ok(live.is_some())
     }
 
@@ -335,12 +334,12 @@ impl Supervisor<'_> {
     }
 
     /// Starts a relay for a live guest that has none. `report` is from this host's replica.
-    fn keep_relay(&mut self, home: &Home, report: Option<&Report>) -> Result<()> {
-        if report.is_none_or(|report| report.relay.is_some()) {
-            self.saw_relay_at = Instant::now();
-        }
+    async fn keep_relay(&mut self, home: &Home, report: Option<&Report>) -> Result<()> {
+        let key = self.group.ticket.key;
+        self.relay_watch.observe(report, |primary| presence::ask_member(primary, key)).await;
         let rank = self.group.hosts.iter().take_while(|host| **host != self.group.own).count();
-        let is_due = self.saw_relay_at.elapsed() > RELAY_DELAY * (rank as u32 + 1);
+        let is_due = self.relay_watch.is_due(rank);
+
         // Only the host with the guest's folders can write them, so it takes the relay back.
         let has_folders = Settings::read(home).is_some_and(|settings| !settings.folders.is_empty());
         if report.is_some() && (is_due || has_folders) && self.relay.is_free() && !home.has_relay()
