@@ -15,28 +15,35 @@
 //! A value comes back as it went in, or is refused. Each is read back and compared before it is stored or sent.
 //! [`Node::start`] tries your types with made-up values, and names one that fails.
 //! Serde's `flatten`, `untagged`, `skip_serializing` and most uses of `tag` are refused, and so is a type that calls
-//! `deserialize_any`. The check cannot see what `Serialize` hides, such as a field with `skip`.
+//! `deserialize_any`.
+//!
+//! The state is also compared with its snapshot by `PartialEq`, which shows a field with `skip`, and a conversion that
+//! drops a part. A new group checks that before each of its first commands, and [refuses](crate::ErrorKind::Refused)
+//! them while the two differ. Later, such a snapshot is discarded and reported as a [problem](Status::problem), and the
+//! log grows until writes are refused. The log keeps all data: call [`Node::shutdown`], and start a program that
+//! only corrects the type, and keeps its version.
 //!
 //! # Changing types
 //!
-//! Values are stored and sent with the names of their fields and variants. These changes need nothing more:
+//! Any change of the state's type needs a higher [`Service::state_version`], so that it takes effect on all nodes at
+//! one index. So does another `Default`, and another effect of an old command.
+//!
+//! Values are stored and sent with the names of their fields and variants. These changes need no migration, and
+//! in a command no new version:
 //!
 //! - another order of fields or variants, or another name for a type;
-//! - a new field that is an `Option` or has `#[serde(default)]`, if the state's `Default` gives it the same value;
+//! - a new field that is an `Option` or has `#[serde(default)]`;
 //! - a new variant, or a wider integer;
 //! - a new name for a field or a variant, with the old one as its `#[serde(alias)]`.
 //!
-//! For any other change of the state or the commands, raise [`Service::state_version`] or
-//! [`Service::command_version`], and write the migration. Otherwise [`Node::start`] refuses the directory, and names
+//! For any other change, write [`Service::migrate_state`], or raise [`Service::command_version`] and write
+//! [`Service::migrate_command`]. Otherwise [`Node::start`] refuses the directory, and names
 //! the type. It cannot see a change that keeps names and types, such as another unit, or two swapped numbers
 //! in a tuple.
 //!
-//! Within one version of the state, its `Default` must stay, and an old command must keep its effect. A new
-//! [`Service::state_version`] frees you from both rules.
-//!
 //! No node ignores a field or a variant that it lacks. A command that has one is [refused](crate::ErrorKind::Refused)
-//! until every member reads it, and so is a command of a later version. A node that gets such a snapshot stops
-//! until it is upgraded. A client does ignore the new fields of a result, and follows its aliases.
+//! until every member reads it, and so is a command of a later version.
+//! A client does ignore the new fields of a result, and follows its aliases.
 //!
 //! A value from release 0.1.4 or earlier has no names. It is read by the types with which 0.1.5 or a later release
 //! first started in the directory. Release 0.1.5 stored a value without names if they did not fit, or if `Serialize`
@@ -80,7 +87,7 @@ mod server;
 pub(crate) mod service;
 pub(crate) mod sessions;
 mod shutdown;
-mod snapshot;
+pub(crate) mod snapshot;
 mod standby;
 mod start;
 mod status;

@@ -34,12 +34,12 @@
 
 mod clients;
 
-use std::any::Any;
 use std::convert::Infallible;
 use std::fmt;
 use std::time::Duration;
 
 use synod_engine::{Engine, Invariants, NodeId, Token};
+use synod_io::sync::lock;
 use synod_sim::{Plan, Sim, Verdict};
 
 use crate::replicate::Service;
@@ -47,6 +47,7 @@ use crate::replicate::encoding::{Stored, Unknown, encode};
 use crate::replicate::machine::Machine;
 use crate::replicate::messages::{Encoded, MAX_REQUEST_BYTES, check_messages, check_type};
 use crate::replicate::service::AnyService;
+use crate::replicate::snapshot::unreadable;
 
 /// A run that found a bug.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -71,7 +72,7 @@ pub struct Run<S: Service> {
 /// If the service panics, or a response or a final state differs from that of a single copy which
 /// applies each command once. Also if a node would refuse the types.
 /// Usual causes are nondeterminism, and state that is not serialized.
-pub fn service<S: Service + PartialEq>(
+pub fn service<S: Service>(
     seed: u64,
     commands: impl IntoIterator<Item = S::Command>,
 ) -> Result<Run<S>, Failure> {
@@ -83,7 +84,12 @@ pub fn service<S: Service + PartialEq>(
         .collect::<Result<_, _>>()
         .map_err(|why| Failure::new(seed, format!("a command cannot be encoded: {why}")))?;
     let empty = Machine::of_one_program::<S>();
-    let outcome = clients::run(seed, empty.clone(), &commands)?;
+
+    // A failed snapshot ends the run with a panic that has no message.
+    let outcome = clients::run(seed, empty.clone(), &commands).map_err(|failure| {
+        let cause = lock(&empty.program.snapshot_failure).take();
+        cause.map_or(failure, |cause| Failure::new(seed, cause))
+    })?;
     let types = empty.types();
     let malformed = |error| Failure::new(seed, error);
 
@@ -109,14 +115,9 @@ pub fn service<S: Service + PartialEq>(
             .push((types.command::<S>(&command).map_err(malformed)?, response.map_err(malformed)?));
     }
 
-    // The faults of this seed may not have made any replica read a snapshot.
-    let saved = Encoded::Named(run.state.save().map_err(malformed)?);
-    let restored = run.state.load(types, &saved).map_err(malformed)?;
-    let differs = |other: &dyn Any| other.downcast_ref() != Some(&run.state);
-    if differs(&*restored) {
-        return Err(Failure::new(seed, "the state differs after a snapshot"));
-    }
-    if outcome.replicas.iter().any(|replica| differs(&**replica)) {
+    // The faults of this seed may not have made any replica take a snapshot.
+    run.state.save().map_err(|error| Failure::new(seed, unreadable(&error)))?;
+    if outcome.replicas.iter().any(|replica| !replica.equals(&run.state)) {
         return Err(Failure::new(seed, "the state of a replica differs from a single copy's"));
     }
     Ok(run)

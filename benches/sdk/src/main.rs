@@ -22,11 +22,7 @@ const VALUE_BYTES: usize = 100;
 mod types {
     use super::{Deserialize, Serialize};
 
-    #[derive(Clone, Default, Serialize, Deserialize)]
-    pub struct Totals {
-        pub writes: u64,
-        pub bytes: u64,
-    }
+    pub type Totals = super::Counts;
 
     #[derive(Serialize, Deserialize)]
     pub enum Command {
@@ -35,17 +31,23 @@ mod types {
     }
 }
 
-/// Positions would confuse these fields and variants with those of the first release.
+/// Positions would confuse these fields and variants with those of the first release. The state keeps its type.
 #[cfg(feature = "second")]
 mod types {
     use super::{Deserialize, Serialize};
 
-    #[derive(Clone, Default, Serialize, Deserialize)]
+    #[derive(Serialize, Deserialize)]
     pub struct Totals {
         #[serde(default)]
         pub errors: u64,
         pub bytes: u64,
         pub writes: u64,
+    }
+
+    impl From<super::Counts> for Totals {
+        fn from(counts: super::Counts) -> Self {
+            Self { errors: 0, bytes: counts.bytes, writes: counts.writes }
+        }
     }
 
     #[derive(Serialize, Deserialize)]
@@ -57,10 +59,16 @@ mod types {
 
 use types::{Command, Totals};
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Counts {
+    pub writes: u64,
+    pub bytes: u64,
+}
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Map {
     values: BTreeMap<String, String>,
-    totals: Totals,
+    totals: Counts,
 }
 
 impl Service for Map {
@@ -78,11 +86,11 @@ impl Service for Map {
             }
             Command::Delete { key } => drop(self.values.remove(&key)),
         }
-        self.totals.clone()
+        self.read(())
     }
 
     fn read(&self, (): ()) -> Totals {
-        self.totals.clone()
+        self.totals.clone().into()
     }
 }
 

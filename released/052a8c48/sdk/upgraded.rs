@@ -10,7 +10,7 @@ use synod_sdk::replicate::{Config, Node, Service, Stored};
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Version 0 counts euros, and version 1 cents.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Till<const VERSION: u32> {
     amount: u64,
 }

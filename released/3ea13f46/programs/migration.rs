@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use synod_sdk::replicate::{Config, Node, Service, Stored};
 
 /// The first release counts euros.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Euros { euros: u64 }
 
 impl Service for Euros {
@@ -20,7 +20,7 @@ impl Service for Euros {
 }
 
 /// The second counts cents.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Cents { cents: u64 }
 
 impl Service for Cents {

@@ -40,7 +40,7 @@ fn item(number: u64) -> Item {
     }
 }
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct InMemory {
     items: Vec<Item>,
 }

@@ -24,7 +24,7 @@ use synod_runtime::{Founding, Frozen, NodeConfig};
 
 use super::Config;
 use super::config::GROUP;
-use super::directory::Record;
+use super::directory::{Record, accept_type_change};
 use super::encoding::postcard;
 use super::replica::Replica;
 use crate::peers::{self, invalid};
@@ -133,6 +133,9 @@ pub(super) fn restore(config: &Config, path: &Path) -> io::Result<()> {
         restored.map_err(io::Error::other)?;
         Founding::waive(&partial)?;
         record.write(&partial)?;
+
+        // Earlier releases let a type change after its backup. The only member has no replica to differ from.
+        accept_type_change(&partial)?;
         rename_durably(&partial, &dir).map_err(|error| {
             let advice = "if it is a mount point, use a folder in it";
             invalid(format!("cannot replace {}: {error}; {advice}", dir.display()))

@@ -78,6 +78,17 @@ impl Description {
         }
         self.command.reads(&old.command, "command")
     }
+
+    /// Checks that the state has the type or another version than that of `old`. Within one version, each
+    /// node would begin to use a new field at another index.
+    pub(crate) fn keeps_state_type(&self, old: &Self) -> Result<(), String> {
+        match (&self.state, &old.state) {
+            (Some(own), Some(old)) if own.version == old.version && !own.is_same(old) => {
+                Err("the state's type has changed; raise `state_version`".into())
+            }
+            _ => Ok(()),
+        }
+    }
 }
 
 /// The group's knowledge of its members' programs. Data from before release 0.1.5 has none, until

@@ -29,6 +29,8 @@ use crate::peers::invalid;
 const FILE: &str = "service-types";
 /// Marks a directory that has run with TLS.
 const TLS_FILE: &str = "requires-tls";
+/// Lets the next start change the state's type within its version.
+const TYPE_CHANGE_FILE: &str = "accepts-type-change";
 /// The folder of a [`DiskService`](super::DiskService).
 pub(super) const STATE_DIR: &str = "state";
 
@@ -227,7 +229,23 @@ pub(super) fn check_types(
     program: &Program,
     service: Option<&dyn AnyService>,
 ) -> io::Result<()> {
-    record.check_successor(config, program, service).map_err(|why| unreadable(config, why))
+    record.check_successor(config, program, service).map_err(|why| unreadable(config, why))?;
+    if config.dir.join(TYPE_CHANGE_FILE).try_exists()? {
+        return Ok(());
+    }
+    program.own.keeps_state_type(&record.last).map_err(|why| unreadable(config, why))
+}
+
+/// Lets the next start have another type for the same version of the state, if that type reads the data.
+pub(super) fn accept_type_change(dir: &Path) -> io::Result<()> {
+    write_durably(&dir.join(TYPE_CHANGE_FILE), b"The next start may change the state's type.\n")
+}
+
+pub(super) fn end_type_change(dir: &Path) -> io::Result<()> {
+    match fs::remove_file(dir.join(TYPE_CHANGE_FILE)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
 }
 
 /// Refuses a new program that would fail at the directory's data, or that could never get a state.

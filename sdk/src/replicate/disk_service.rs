@@ -14,6 +14,9 @@ use super::Messages;
 ///
 /// An error of `apply`, `commit`, `sync` or `restore` stops the node, and its next start tries again. An
 /// invalid command must therefore give a response, and no error. The replicas are not compared.
+///
+/// The node does not see the state's format. An old command must keep its effect in a new release, and so must
+/// not fill a new column. Both `open` and `restore` must rebuild all that `apply` keeps in memory.
 pub trait DiskService: Messages + Sized + Send {
     /// The committed state at one moment, which later batches do not change.
     type View: Send + 'static;

@@ -38,6 +38,8 @@ const NAMED: u8 = 1;
 const POSITIONAL: u8 = 2;
 const UNSUPPORTED: &str = "types that call `deserialize_any` are not supported, which includes `flatten`, \
     `untagged`, and `tag` unless it has `content` and no variant has named fields";
+const LOSSY: &str = "the copy does not equal the original; store each field that has `#[serde(skip)]`, \
+    or rebuild it in `Deserialize`, and let no conversion drop a part";
 
 /// A state or a command that an earlier version of your program has encoded.
 #[derive(Clone, Copy, Debug)]
@@ -69,7 +71,7 @@ impl<'a> Stored<'a> {
     /// If the value has a field or a variant that `T` lacks, or is of another type.
     pub fn decode<T: DeserializeOwned>(&self) -> io::Result<T> {
         // The copy may have another name, and so another fingerprint. The version vouches for it.
-        let form = if matches!(self.form, Form::Named) { Form::Named } else { Form::Unnamed };
+        let form = if self.has_names() { Form::Named } else { Form::Unnamed };
         Self { form, ..*self }.read(Unknown::Refuse).map_err(io::Error::other)
     }
 
@@ -83,6 +85,10 @@ impl<'a> Stored<'a> {
             other => return Err(Mismatch::new(format!("the encoding {other} is unknown"))),
         };
         Ok(Self { version, form, body: reader.rest() })
+    }
+
+    pub(crate) fn has_names(&self) -> bool {
+        matches!(self.form, Form::Named)
     }
 
     pub(crate) fn unnamed(body: &'a [u8]) -> Self {
@@ -130,21 +136,43 @@ pub(crate) fn encode<T: Serialize + DeserializeOwned>(
     version: u32,
     max_bytes: usize,
 ) -> Result<Bytes, Mismatch> {
+    encode_with_copy(value, version, max_bytes).map(|(bytes, _)| bytes)
+}
+
+/// Like [`encode`], but also finds a loss that `Serialize` does not show.
+pub(crate) fn encode_state<T: Serialize + DeserializeOwned + PartialEq>(
+    state: &T,
+    version: u32,
+) -> Result<Bytes, Mismatch> {
+    let (bytes, copy) = encode_with_copy(state, version, usize::MAX)?;
+
+    // A state with a NaN equals no copy, and neither do two of its copies equal each other.
+    if copy != *state && copy == Stored::parse(&bytes)?.read::<T>(Unknown::Refuse)? {
+        return Err(Mismatch::new(LOSSY).within(type_name::<T>));
+    }
+    Ok(bytes)
+}
+
+fn encode_with_copy<T: Serialize + DeserializeOwned>(
+    value: &T,
+    version: u32,
+    max_bytes: usize,
+) -> Result<(Bytes, T), Mismatch> {
     let mut writer = Writer::new(&trace::of::<T>().schema, version);
     value.serialize(&mut writer)?;
     if writer.out.len() > max_bytes {
         return Err(Mismatch::new(format!("it exceeds the limit of {} MiB", max_bytes >> 20)));
     }
-    read_back(value, &mut writer)?;
-    Ok(exact(writer.out))
+    let copy = read_back(value, &mut writer)?;
+    Ok((exact(writer.out), copy))
 }
 
 /// Checks that the bytes of `writer` are read as `value`. `T` has no `PartialEq`, so the value that is
-/// read is written again.
+/// read is written again, and then returned.
 fn read_back<T: Serialize + DeserializeOwned>(
     value: &T,
     writer: &mut Writer<'_>,
-) -> Result<(), Mismatch> {
+) -> Result<T, Mismatch> {
     if let Some(lost) = writer.lost_field.take() {
         return Err(lost);
     }
@@ -161,7 +189,7 @@ fn read_back<T: Serialize + DeserializeOwned>(
     // Equal hash tables are written in different orders, which the slower digest ignores.
     if (first == second && variant_sum == writer.variant_sum) || hash(value) == hash(&copy) {
         writer.out.truncate(end);
-        return Ok(());
+        return Ok(copy);
     }
 
     // A third pass stops in the field that has the first difference.
@@ -182,7 +210,7 @@ pub(crate) fn check_type<T: Serialize + DeserializeOwned>() -> Result<(), Mismat
         // `Serialize` may reject a made-up value that the program never has.
         let mut writer = Writer::new(&traced.schema, 0);
         match value.serialize(&mut writer) {
-            Ok(()) => read_back(&value, &mut writer),
+            Ok(()) => read_back(&value, &mut writer).map(drop),
             Err(_) => Ok(()),
         }
     })

@@ -56,7 +56,7 @@ pub(crate) struct Program {
     /// The reason why the machine has stopped.
     pub(super) failure: Mutex<Option<String>>,
     /// The reason why the last snapshot has failed.
-    pub(super) snapshot_failure: Mutex<Option<String>>,
+    pub(crate) snapshot_failure: Mutex<Option<String>>,
     pub(super) running_queries: AtomicUsize,
     /// Has a further reference while a snapshot of a state in memory is written.
     pub(super) frozen_copies: Arc<()>,
@@ -147,7 +147,7 @@ pub(crate) struct Machine {
     pub(crate) state: State,
     pub(super) sessions: Sessions,
     pub(super) programs: Option<Arc<Programs>>,
-    pub(super) program: Arc<Program>,
+    pub(crate) program: Arc<Program>,
     /// While this is present, `state` serves only to load another one.
     pub(super) standby: Option<Standby>,
     pub(super) incoming: Option<Incoming>,

@@ -186,7 +186,7 @@ impl Node {
     }
 
     /// Takes a snapshot, from which a [later version](Service::state_version) can start, and stops the node.
-    /// While the voters have different types for one version of the state, it takes none, so that you can go back.
+    /// If the state [cannot be stored](super#types-that-can-be-stored), the next start may correct its type.
     ///
     /// # Errors
     /// If the node had failed before. A failed snapshot is only logged, because the log has all data.

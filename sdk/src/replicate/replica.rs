@@ -25,12 +25,15 @@ use super::readers::{self, Readers};
 use super::sessions::Applied;
 use super::standby::Stage;
 use super::wire::{Declined, Facts, Group, Reply, Request, Welcome};
-use super::{defaults, survey, upgrade};
+use super::{defaults, snapshot, survey, upgrade};
 
 /// Maximum number of views of a disk for queries. Each may take a thread and a file.
 pub(super) const MAX_VIEWS: usize = 64;
 /// Interval at which a snapshot is asked for again, because an earlier one may have been under way.
 const SNAPSHOT_POLL: Duration = Duration::from_millis(100);
+/// Number of log entries, and size of a snapshot, up to which the leader tries a snapshot before each command.
+const TRIAL_ENTRIES: u64 = 100;
+const TRIAL_BYTES: usize = 64 << 10;
 
 pub(super) struct Replica {
     pub(super) name: String,
@@ -62,6 +65,8 @@ pub(super) struct Replica {
     /// Whether the node shuts down, and admits no further command.
     pub(super) is_closing: AtomicBool,
     pub(super) has_stopped: AtomicBool,
+    /// Whether a trial of a snapshot has exceeded [`TRIAL_BYTES`].
+    pub(super) has_large_state: AtomicBool,
 }
 
 impl Replica {
@@ -270,7 +275,26 @@ impl Replica {
         (self.program.check_command)(self.program.types(Some(&programs)), command).map_err(
             |why| Declined::Refused(format!("not a command of this node's program: {why}")),
         )?;
+        self.try_snapshot().await?;
         readers::check(self, &programs, command).await
+    }
+
+    /// Refuses the commands of a new group whose state does not survive a snapshot. The flaw then shows in the
+    /// developer's first test, and not at the first snapshot in production. An older group goes on serving.
+    async fn try_snapshot(&self) -> Result<(), Declined> {
+        let is_new = self.handle.status().log.applied.0 <= TRIAL_ENTRIES;
+        if !is_new || self.program.own.state.is_none() || self.has_large_state.load(Relaxed) {
+            return Ok(());
+        }
+        let Some(machine) = self.handle.look(Clone::clone).await else { return Ok(()) };
+
+        // The next real snapshot reports a panic of the user's code.
+        if let Ok(saved) = synod_io::task::spawn_blocking(move || snapshot::encode(&machine)).await
+        {
+            let saved = saved.map_err(|error| Declined::Refused(snapshot::unreadable(&error)))?;
+            self.has_large_state.store(saved.len() > TRIAL_BYTES, Relaxed);
+        }
+        Ok(())
     }
 
     async fn read(&self, query: Bytes, is_local: bool) -> Result<Option<Bytes>, Declined> {

@@ -16,10 +16,12 @@ use super::messages::{Encoded, Types, no_migration, read_query, read_version};
 /// large state should use persistent collections, such as those of the crate `imbl`. Commands also
 /// wait during a query. A [`DiskService`](super::DiskService) has neither limit.
 ///
-/// Not [every type](super#types-that-can-be-stored) can be stored. A snapshot that would change the state is
-/// discarded and reported as a [problem](super::Status::problem), and the log grows until writes are refused.
+/// The state must equal its own snapshot, so not [every type](super#types-that-can-be-stored) can be stored.
+/// Derive `PartialEq`, by which the node checks that.
 /// The types [may change](super#changing-types) between releases of your program.
-pub trait Service: Clone + Default + Serialize + DeserializeOwned + Send + 'static {
+pub trait Service:
+    Clone + Default + PartialEq + Serialize + DeserializeOwned + Send + 'static
+{
     /// A request to change the state.
     type Command: Serialize + DeserializeOwned;
     /// The result of a command. Use a `Result` if commands can be invalid.
@@ -36,8 +38,8 @@ pub trait Service: Clone + Default + Serialize + DeserializeOwned + Send + 'stat
     /// Answers a query. If it panics, the query is refused.
     fn read(&self, query: Self::Query) -> Self::Answer;
 
-    /// The version of this type. Raise it for a change that needs [`migrate_state`](Self::migrate_state), for
-    /// another `Default`, or for another effect of a command.
+    /// The version of this type. Raise it for any change of the type, for another `Default`, or for another
+    /// effect of a command.
     ///
     /// A new version takes effect at one index of the log, when no running voter has the earlier one. Until then,
     /// an upgraded node is on [standby](super::Status::is_standby). Stop the last earlier node with
@@ -50,10 +52,18 @@ pub trait Service: Clone + Default + Serialize + DeserializeOwned + Send + 'stat
     /// Converts a state of an earlier version, which has all commands of that version. The result of one call
     /// becomes the state of all replicas. Further calls only check the data at a start.
     ///
+    /// By default, it reads the old fields and variants [by their names](super#changing-types).
+    ///
     /// # Errors
-    /// By default, always. The node then does not start.
+    /// If the state cannot be converted. The node then does not start.
     fn migrate_state(old: Stored<'_>) -> io::Result<Self> {
-        Err(no_migration("migrate_state", old))
+        let advice = no_migration("migrate_state", old);
+
+        // Without names, a changed type would be misread.
+        if !old.has_names() {
+            return Err(advice);
+        }
+        old.decode().map_err(|error| io::Error::other(format!("{error}; {advice}")))
     }
 
     /// The version of `Command`. Raise it for a change that needs [`migrate_command`](Self::migrate_command).
@@ -85,6 +95,7 @@ pub(crate) trait AnyService: Any + Send {
     /// could restart.
     fn save(&self) -> Result<Bytes, Mismatch>;
     fn digest(&self) -> Option<u64>;
+    fn equals(&self, other: &dyn AnyService) -> bool;
     fn load(&self, types: Types<'_>, saved: &Encoded) -> Result<Box<dyn AnyService>, Mismatch>;
 }
 
@@ -107,11 +118,15 @@ impl<S: Service> AnyService for S {
     }
 
     fn save(&self) -> Result<Bytes, Mismatch> {
-        encoding::encode(self, S::state_version(), usize::MAX)
+        encoding::encode_state(self, S::state_version())
     }
 
     fn digest(&self) -> Option<u64> {
         super::digest::hash(self)
+    }
+
+    fn equals(&self, other: &dyn AnyService) -> bool {
+        (other as &dyn Any).downcast_ref() == Some(self)
     }
 
     fn load(&self, types: Types<'_>, saved: &Encoded) -> Result<Box<dyn AnyService>, Mismatch> {

@@ -6,15 +6,17 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use synod_consensus::{Index, MemberRole, Role};
+use synod_io::sync::lock;
 use synod_runtime::Operation;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::connections::RETRY_PAUSE;
+use super::directory::accept_type_change;
 use super::machine::State;
 use super::replica::Replica;
 use super::standby::Stage;
 use super::upgrade::{self, Voters};
-use super::wire::{Reply, Request, framed};
+use super::wire::{Request, framed};
 
 /// Timeout for each step that depends on other nodes, which may be stopping too.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -42,43 +44,30 @@ pub(super) async fn leave_snapshot(replica: Arc<Replica>) -> io::Result<()> {
         return Ok(());
     };
 
-    // A snapshot with new fields would close the way back, and stop a member that needs it.
-    let mut voters = Voters::ask(&replica).await;
-    if has_other_state_type(&replica, &mut voters).await {
-        return Ok(());
-    }
     if role != MemberRole::Learner {
+        let mut voters = Voters::ask(&replica).await;
         timeout(TIMEOUT, place_leader(&replica, &mut voters)).await.ok();
     }
 
     // A command that was admitted just before the node began to close may follow the first snapshot.
     for _ in 0..2 {
         timeout(TIMEOUT, apply_log(&replica)).await.ok();
-        tokio::select! {
-            taken = replica.snapshot() => taken?,
-            () = stays_idle(&replica) => return Err(io::Error::other("no snapshot gets written")),
+        let taken = tokio::select! {
+            taken = replica.snapshot() => taken,
+            () = stays_idle(&replica) => Err(io::Error::other("no snapshot gets written")),
+        };
+
+        // A later version needs a snapshot, so a type that allows none must be corrected within its version.
+        if lock(&replica.program.snapshot_failure).is_some() {
+            accept_type_change(&replica.dir)?;
         }
+        taken?;
         let log = replica.handle.status().log;
         if log.role != Role::Leader || log.snapshot >= log.last {
             break;
         }
     }
     Ok(())
-}
-
-/// Whether a voter has another type for the same version of the state.
-async fn has_other_state_type(replica: &Replica, voters: &mut Voters) -> bool {
-    let Some(own) = &replica.program.own.state else { return false };
-    let deadline = Instant::now() + TIMEOUT;
-    for link in &mut voters.links {
-        let reply = link.call(&framed(&Request::Describe), TIMEOUT, deadline).await;
-        if let Ok(Ok(Reply::Description(other, _))) = reply
-            && other.state.is_some_and(|other| other.version == own.version && !other.is_same(own))
-        {
-            return true;
-        }
-    }
-    false
 }
 
 /// If the group can go on without this node, another one leads, so that no write waits for the snapshot.

@@ -94,11 +94,11 @@ pub(super) fn chunks(frozen: &Frozen) -> Box<dyn Iterator<Item = Bytes> + '_> {
     }
 }
 
-pub(super) fn unreadable(error: &Mismatch) -> String {
+pub(crate) fn unreadable(error: &Mismatch) -> String {
     format!("the state cannot be read from its own snapshot: {error}")
 }
 
-fn encode(machine: &Machine) -> Result<Bytes, Mismatch> {
+pub(super) fn encode(machine: &Machine) -> Result<Bytes, Mismatch> {
     let State::Memory(service) = &machine.state else { unreachable!("a disk is frozen as a view") };
     Ok(postcard(&Snapshot::Version2 {
         programs: machine.programs.as_deref().cloned().map(Box::new),

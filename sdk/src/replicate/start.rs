@@ -125,6 +125,7 @@ fn start_here(config: &Config, source: Source, program: Program) -> io::Result<N
         has_caught_up: false.into(),
         is_closing: false.into(),
         has_stopped: false.into(),
+        has_large_state: false.into(),
     });
     serve(&node, &settings, &replica, tls);
     Ok(Node::new(node, replica, disk))
@@ -204,6 +205,7 @@ fn open(
     if stored.as_ref() != Some(&record) {
         record.write(&config.dir)?;
     }
+    directory::end_type_change(&config.dir)?;
     directory::record_tls(config)?;
     synod_consensus::StateMachine::installed(&mut empty);
     Ok((settings, empty, record))

@@ -210,7 +210,7 @@ pub(super) async fn prepare_newcomer(
             );
         }
     };
-    if let Err(error) = newcomer.reads(types.own) {
+    if let Err(error) = newcomer.reads(types.own).and(newcomer.keeps_state_type(types.own)) {
         return refused(&format!(
             "cannot read the leader's data ({error}); start it with the leader's program"
         ));

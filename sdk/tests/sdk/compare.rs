@@ -21,6 +21,12 @@ struct Squares {
     faults: Vec<Arc<()>>,
 }
 
+impl PartialEq for Squares {
+    fn eq(&self, other: &Self) -> bool {
+        self.values == other.values
+    }
+}
+
 impl Service for Squares {
     type Command = u64;
     type Response = HashMap<u64, u64>;
@@ -69,7 +75,7 @@ async fn a_wrong_value_in_a_hash_map_is_replaced() {
 }
 
 /// The command `true` gives each replica another value, and `false` gives all the same.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Random(u64);
 
 impl Service for Random {

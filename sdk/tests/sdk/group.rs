@@ -150,6 +150,16 @@ pub(crate) fn client(cluster: &Cluster) -> Client<Ledger> {
     Client::new("ledger", cluster)
 }
 
+/// Repeats a command until the leader no longer tries a snapshot before each.
+pub(crate) async fn outgrow_trials<S: Service>(
+    client: &Client<S>,
+    command: impl Fn() -> S::Command,
+) {
+    for _ in 0..100 {
+        client.write(command()).await.unwrap();
+    }
+}
+
 pub(crate) async fn until<T>(found: impl Fn() -> Option<T>) -> T {
     let start = std::time::Instant::now();
     loop {

@@ -6,6 +6,7 @@
 mod compare;
 mod connect;
 mod disk;
+mod equal;
 mod group;
 mod operate;
 mod replicate;

@@ -163,7 +163,7 @@ async fn a_backup_starts_a_new_group_and_a_bad_one_changes_nothing() {
 
 static RUNS: AtomicU64 = AtomicU64::new(0);
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Slow;
 
 impl Service for Slow {

@@ -12,7 +12,7 @@ use synod_sdk::{Cluster, Error, ErrorKind};
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::group::Command::{Push, Repeat};
-use crate::group::{Group, Ledger, Proxy, TIMEOUT, client, free_address, until};
+use crate::group::{Group, Ledger, Proxy, TIMEOUT, client, free_address, outgrow_trials, until};
 use crate::sim::Forgetful;
 
 async fn survives_crashes_under_load(log: Log) {
@@ -217,7 +217,7 @@ async fn invalid_requests_leave_the_node_running() {
 }
 
 /// A state that can be decoded only while its numbers are small.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Documents(#[serde(deserialize_with = "small_numbers")] Vec<u64>);
 
 fn small_numbers<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<u64>, D::Error> {
@@ -267,13 +267,14 @@ async fn a_snapshot_that_cannot_be_decoded_does_not_replace_the_log() {
     let node = Node::start::<Documents>(&config).unwrap();
     let cluster = Cluster::new([address]).with_timeout(TIMEOUT);
     let documents = Client::<Documents>::new("documents", &cluster);
+    outgrow_trials(&documents, || 0).await;
     for number in 0..100 {
         documents.write(number).await.unwrap();
     }
     node.shutdown().await.unwrap();
 
     let _node = Node::start::<Documents>(&config).unwrap();
-    assert_eq!(documents.read(()).await.unwrap(), 100);
+    assert_eq!(documents.read(()).await.unwrap(), 200);
 }
 
 #[test]

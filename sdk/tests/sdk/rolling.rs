@@ -40,9 +40,9 @@ trait Release: Service<Command: Send, Response = Receipt, Query = (), Answer = S
     fn buy(id: u64) -> Self::Command;
 }
 
-/// Implements a release from the names of its list, its item, the seats and the command.
+/// Implements a release from its state's version, and the names of its list, its item, the seats and the command.
 macro_rules! release {
-    ($shop:ident.$list:ident, $item:ident.$seats:ident, $command:ident::$buy:ident.$count:ident $(, $($more:tt)*)?) => {
+    ($version:literal: $shop:ident.$list:ident, $item:ident.$seats:ident, $command:ident::$buy:ident.$count:ident $(, $($more:tt)*)?) => {
         impl Service for $shop {
             type Command = $command;
             type Response = Receipt;
@@ -54,11 +54,15 @@ macro_rules! release {
                 if let $command::$buy { id, $count } = command {
                     self.$list.push($item { id, $seats: $count.into(), ..Default::default() });
                 }
-                Receipt { position: self.$list.len(), version: <Self as Service>::state_version() }
+                Receipt { position: self.$list.len(), version: $version }
             }
 
             fn read(&self, (): ()) -> String {
                 serde_json::to_string(self).unwrap()
+            }
+
+            fn state_version() -> u32 {
+                $version
             }
 
             $($($more)*)?
@@ -75,7 +79,7 @@ macro_rules! release {
 
 /// Derives what a state needs.
 macro_rules! stored {
-    ($($type:item)*) => { $(#[derive(Clone, Default, Serialize, Deserialize)] $type)* };
+    ($($type:item)*) => { $(#[derive(Clone, Default, PartialEq, Serialize, Deserialize)] $type)* };
 }
 
 stored! {
@@ -89,7 +93,7 @@ enum Command {
     Audit,
 }
 
-release!(Shop.orders, Order.seats, Command::Buy.seats);
+release!(0: Shop.orders, Order.seats, Command::Buy.seats);
 
 fn plain(sales: &[Sale]) -> Value {
     shop(sales, |sale| json!({ "id": sale.id, "seats": sale.seats() }))
@@ -110,13 +114,13 @@ async fn fields_and_variants_change_their_order_and_types_their_names() {
         Audit,
         Buy { seats: u8, id: u64 },
     }
-    release!(Store.orders, Booking.seats, Request::Buy.seats);
+    release!(1: Store.orders, Booking.seats, Request::Buy.seats);
     upgrades::<Store>(plain).await;
 }
 
 #[tokio::test]
 async fn the_state_gains_fields() {
-    #[derive(Clone, Serialize, Deserialize)]
+    #[derive(Clone, PartialEq, Serialize, Deserialize)]
     struct Limited {
         #[serde(default = "four")]
         max_holds: u32,
@@ -133,7 +137,7 @@ async fn the_state_gains_fields() {
     stored! {
         struct Noted { id: u64, note: Option<String>, seats: u8, #[serde(default)] paid: bool }
     }
-    release!(Limited.orders, Noted.seats, Command::Buy.seats);
+    release!(1: Limited.orders, Noted.seats, Command::Buy.seats);
     upgrades::<Limited>(|sales| {
         let order = |sale: &Sale| json!({ "id": sale.id, "note": null, "seats": sale.seats(), "paid": false });
         json!({ "max_holds": 4, "orders": shop(sales, order)["orders"] })
@@ -153,7 +157,7 @@ async fn a_variant_is_added_and_an_integer_widened() {
         Buy { id: u64, seats: u32 },
         Audit,
     }
-    release!(Wide.orders, Large.seats, More::Buy.seats);
+    release!(1: Wide.orders, Large.seats, More::Buy.seats);
     upgrades::<Wide>(plain).await;
 }
 
@@ -173,7 +177,7 @@ async fn fields_and_variants_are_renamed() {
         },
         Audit,
     }
-    release!(Renamed.sales, Placed.places, Call::Purchase.places);
+    release!(1: Renamed.sales, Placed.places, Call::Purchase.places);
     upgrades::<Renamed>(|sales| {
         let order = |sale: &Sale| json!({ "id": sale.id, "places": sale.seats() });
         json!({ "sales": shop(sales, order)["orders"] })
@@ -184,6 +188,7 @@ async fn fields_and_variants_are_renamed() {
 #[tokio::test]
 async fn the_commands_get_a_version() {
     stored! {
+        #[serde(rename = "Shop")]
         struct Same { orders: Vec<Order> }
     }
     #[derive(Serialize, Deserialize)]
@@ -191,7 +196,7 @@ async fn the_commands_get_a_version() {
         Book { id: u64, count: u8 },
     }
     release! {
-        Same.orders,
+        0: Same.orders,
         Order.seats,
         Later::Book.count,
         fn command_version() -> u32 {
@@ -208,18 +213,15 @@ async fn the_commands_get_a_version() {
 }
 
 #[tokio::test]
-async fn the_state_gets_a_version() {
+async fn the_state_gets_a_migration() {
     stored! {
         struct Loyal { orders: Vec<Rewarded> }
         struct Rewarded { id: u64, seats: u8, points: u32 }
     }
     release! {
-        Loyal.orders,
+        1: Loyal.orders,
         Rewarded.seats,
         Command::Buy.seats,
-        fn state_version() -> u32 {
-            1
-        }
         fn migrate_state(old: Stored<'_>) -> io::Result<Self> {
             let reward = |Order { id, seats }| Rewarded { id, seats, points: 100 };
             Ok(Self { orders: old.decode::<Shop>()?.orders.into_iter().map(reward).collect() })

@@ -52,7 +52,9 @@ impl Service for Forgetful {
 #[test]
 fn incomplete_snapshots_and_nondeterminism_are_found() {
     let failure = |command| sim::service::<Forgetful>(7, [command]).err().unwrap().to_string();
-    assert_eq!(failure(1), "seed 7: the state differs after a snapshot");
+    assert!(failure(1).contains("#[serde(skip)]"), "{}", failure(1));
+    let at_a_replica = sim::service::<Forgetful>(7, [1; 50]).err().unwrap().to_string();
+    assert!(at_a_replica.contains("#[serde(skip)]"), "{at_a_replica}");
     assert_eq!(failure(0), "seed 7: the response to command 0 differs from a single copy's");
 }
 

@@ -134,7 +134,7 @@ async fn a_node_that_joins_by_mistake_says_how_to_found_a_group() {
 }
 
 /// A text that is one of the first `COUNT` currencies.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 struct Currency<const COUNT: usize>(String);
 
@@ -146,25 +146,25 @@ impl<const COUNT: usize> TryFrom<String> for Currency<COUNT> {
     }
 }
 
-#[derive(Clone, Default, Serialize, Deserialize)]
-struct Wallet<const COUNT: usize>(Vec<Note>);
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+struct Wallet<const COUNT: usize, const REMARKS: usize = 1>(Vec<Note>);
 
-/// A snapshot cannot hold this, and a start cannot see that: no made-up text is a currency.
-#[derive(Clone, Serialize, Deserialize)]
+/// A snapshot cannot hold this without remarks, and a start cannot see that: no made-up text is a currency.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct Note {
     currency: Currency<2>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     remarks: Vec<String>,
 }
 
-impl<const COUNT: usize> Service for Wallet<COUNT> {
+impl<const COUNT: usize, const REMARKS: usize> Service for Wallet<COUNT, REMARKS> {
     type Command = Currency<COUNT>;
     type Response = ();
     type Query = ();
     type Answer = usize;
 
     fn apply(&mut self, Currency(code): Currency<COUNT>) {
-        self.0.push(Note { currency: Currency(code), remarks: Vec::new() });
+        self.0.push(Note { currency: Currency(code), remarks: vec![String::new(); REMARKS] });
     }
 
     fn read(&self, (): ()) -> usize {
@@ -187,14 +187,14 @@ async fn a_value_that_a_member_rejects_in_code_is_refused() {
     group.restart(2);
     write_once_accepted(&wallet, dollar).await;
     assert_eq!(group.at::<Wallet<2>>(2).read(()).await, Ok(2));
-    group.stop(2).await;
+    group.nodes.remove(&2);
     let refused = Node::start::<Wallet<1>>(&group.configs[&2]).err().unwrap().to_string();
     assert!(refused.contains("no such currency"), "{refused}");
 }
 
 #[tokio::test]
 async fn a_failed_snapshot_is_an_error_and_a_problem() {
-    let group = Group::of(Node::start::<Wallet<1>>, 1, |_, _| ());
+    let group = Group::of(Node::start::<Wallet<1, 0>>, 1, |_, _| ());
     group.at::<Wallet<1>>(1).write(Currency("EUR".into())).await.unwrap();
     assert!(group.nodes[&1].snapshot().await.unwrap_err().to_string().contains("`remarks`"));
     problem(&group.nodes[&1], "cannot take a snapshot").await;

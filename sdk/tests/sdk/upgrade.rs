@@ -9,6 +9,8 @@ use synod_sdk::replicate::{Client, Log, Node, Service, Stored};
 
 use crate::group::{Group, Load, Program};
 
+const CLOSING_FEE: u64 = 1;
+
 pub(crate) mod first {
     use super::*;
 
@@ -51,16 +53,14 @@ pub(crate) mod first {
     }
 }
 
-/// Has its fields in another order, new fields, and a new command before the old one.
+/// Keeps the state's type. Its commands have another order of fields, a new field, and a new variant before the old one.
 pub(crate) mod second {
     use super::*;
 
     #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
     pub(crate) struct Bank {
-        #[serde(default)]
-        pub(crate) closings: u64,
-        pub(crate) payments: Vec<Payment>,
         pub(crate) balance: u64,
+        pub(crate) payments: Vec<first::Payment>,
     }
 
     #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
@@ -89,11 +89,11 @@ pub(crate) mod second {
 
         fn apply(&mut self, command: Command) -> Payment {
             let Command::Pay(payment) = command else {
-                self.closings += 1;
+                self.balance += CLOSING_FEE;
                 return Payment::default();
             };
             self.balance += payment.euros;
-            self.payments.push(payment.clone());
+            self.payments.push(first::Payment { id: payment.id, euros: payment.euros });
             payment
         }
 
@@ -104,7 +104,7 @@ pub(crate) mod second {
 }
 
 /// Counts in cents, and keeps no payments. It migrates what it has a version for.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Cents<const STATE: u32, const COMMAND: u32, const MIGRATES: bool = true> {
     cents: u64,
 }
@@ -207,7 +207,7 @@ async fn upgrades_node_by_node_under_load(log: Log) {
     let bank = new.read(()).await.unwrap();
     let mut ids = Vec::from_iter(bank.payments.iter().map(|payment| payment.id));
     ids.sort_unstable();
-    assert_eq!((bank.closings, bank.balance, &ids), (1, 100 * written.len() as u64, &written));
+    assert_eq!((bank.balance, &ids), (CLOSING_FEE + 100 * written.len() as u64, &written));
     assert_eq!(old.read(()).await.unwrap().balance, bank.balance);
     for id in 1..=3 {
         group.restart(id);
@@ -216,17 +216,17 @@ async fn upgrades_node_by_node_under_load(log: Log) {
 }
 
 #[tokio::test]
-async fn a_service_on_raft_gains_a_field_and_a_command() {
+async fn a_service_on_raft_gains_a_command_and_a_field_of_one() {
     upgrades_node_by_node_under_load(Log::RAFT).await;
 }
 
 #[tokio::test]
-async fn a_service_on_paxos_gains_a_field_and_a_command() {
+async fn a_service_on_paxos_gains_a_command_and_a_field_of_one() {
     upgrades_node_by_node_under_load(Log::PAXOS).await;
 }
 
 #[tokio::test]
-async fn a_service_on_zab_gains_a_field_and_a_command() {
+async fn a_service_on_zab_gains_a_command_and_a_field_of_one() {
     upgrades_node_by_node_under_load(Log::ZAB).await;
 }
 
@@ -274,22 +274,16 @@ async fn another_change_needs_its_migration_with_and_without_a_snapshot() {
 
 #[tokio::test]
 async fn the_way_back_is_open_until_something_new_is_stored() {
-    for new_field_is_in_snapshot in [false, true] {
-        let mut group = paid_twice(true).await;
-        for (program, id) in [(SECOND, 3), (FIRST, 4), (SECOND, 5)] {
-            group.program = program;
-            group.restart(1);
-            group.client::<second::Bank>().write(second::pay(id, None)).await.unwrap();
-        }
-        if new_field_is_in_snapshot {
-            group.nodes[&1].snapshot().await.unwrap();
-        } else {
-            write_once_accepted(&group.client::<second::Bank>(), || second::Command::Close).await;
-        }
-        group.nodes.clear();
-        let name = if new_field_is_in_snapshot { "`closings`" } else { "`Close`" };
-        assert!(refusal(&group, FIRST).contains(name));
+    let mut group = paid_twice(true).await;
+    for (program, id) in [(SECOND, 3), (FIRST, 4), (SECOND, 5)] {
+        group.program = program;
+        group.restart(1);
+        group.client::<second::Bank>().write(second::pay(id, None)).await.unwrap();
+        group.nodes[&1].snapshot().await.unwrap();
     }
+    write_once_accepted(&group.client::<second::Bank>(), || second::Command::Close).await;
+    group.nodes.clear();
+    assert!(refusal(&group, FIRST).contains("`Close`"));
 }
 
 #[tokio::test]
@@ -309,27 +303,12 @@ async fn a_command_of_a_later_version_waits_for_all_members() {
 }
 
 #[tokio::test]
-async fn an_older_node_stops_at_a_newer_snapshot_and_is_not_added() {
-    let mut group = Group::of(FIRST, 3, |_, _| ());
+async fn a_node_that_lacks_a_command_is_not_added() {
+    let mut group = Group::of(SECOND, 1, |_, _| ());
     let bank = group.client::<first::Bank>();
     bank.write(first::pay(1)).await.unwrap();
-    group.stop(3).await;
-    group.program = SECOND;
-    (1..=2).for_each(|id| group.restart(id));
-    bank.write(first::pay(2)).await.unwrap();
-    for id in 1..=2 {
-        group.at::<second::Bank>(id).read(()).await.unwrap();
-        group.nodes[&id].snapshot().await.unwrap();
-    }
 
     group.program = FIRST;
-    let refused = bank.add_member(&group.newcomer(4)).await.unwrap_err().to_string();
-    assert!(refused.contains("node 4 cannot read the leader's data"), "{refused}");
-    group.restart(3);
-    let cause = group.nodes[&3].failed().await.to_string();
-    assert!(cause.contains("the field `closings` is unknown"), "{cause}");
-
-    group.program = SECOND;
-    group.restart(3);
-    assert_eq!(group.at::<second::Bank>(3).read(()).await.unwrap().balance, 200);
+    let refused = bank.add_member(&group.newcomer(2)).await.unwrap_err().to_string();
+    assert!(refused.contains("node 2 cannot read the leader's data"), "{refused}");
 }

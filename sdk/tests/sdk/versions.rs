@@ -11,7 +11,7 @@ use synod_sdk::replicate::{Node, Service, Stored};
 use crate::group::{Group, Load, Program, TIMEOUT, until};
 
 /// Each migration gives the existing customers 100 points.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Points<const VERSION: u32>(BTreeMap<String, u32>);
 
 impl<const VERSION: u32> Service for Points<VERSION> {
@@ -255,7 +255,7 @@ async fn the_earlier_program_takes_over_from_a_migration_that_has_begun() {
 #[tokio::test]
 #[ignore = "ci: waits for a slow clone"]
 async fn a_shutdown_waits_for_the_clone_of_a_large_state() {
-    #[derive(Default, Serialize, Deserialize)]
+    #[derive(Default, PartialEq, Serialize, Deserialize)]
     struct Large<const VERSION: u32>(bool);
 
     impl<const VERSION: u32> Clone for Large<VERSION> {
@@ -341,34 +341,28 @@ async fn a_group_that_release_0_1_5_has_upgraded_opens_and_grows() {
     assert_eq!(group.points(2).await, [100, 0]);
 }
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct Hall<const SEATS: u32, const FIRST_ROW: u32 = 1> {
     free: u32,
     rows: Vec<u32>,
-    doors: HashSet<u32>,
 }
 
 impl<const SEATS: u32, const FIRST_ROW: u32> Default for Hall<SEATS, FIRST_ROW> {
     fn default() -> Self {
-        Self { free: SEATS, rows: vec![FIRST_ROW, 3 - FIRST_ROW], doors: HashSet::new() }
+        Self { free: SEATS, rows: vec![FIRST_ROW, 3 - FIRST_ROW] }
     }
 }
 
-/// Has a hash table in its `Default`, and a field that serde gives another value unless `HOLDS` is 0.
-#[derive(Clone, Serialize, Deserialize)]
-struct Holding<const HOLDS: u32, const DOORS: u32 = 0, const RELEASE: u32 = 0> {
+/// Has a hash table in its `Default`.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct Foyer<const RELEASE: u32> {
     free: u32,
-    rows: Vec<u32>,
     doors: HashSet<u32>,
-    #[serde(default)]
-    max_holds: u32,
 }
 
-impl<const HOLDS: u32, const DOORS: u32, const RELEASE: u32> Default
-    for Holding<HOLDS, DOORS, RELEASE>
-{
+impl<const RELEASE: u32> Default for Foyer<RELEASE> {
     fn default() -> Self {
-        Self { free: 1, rows: vec![1, 2], doors: (0..DOORS).collect(), max_holds: HOLDS }
+        Self { free: 1, doors: (0..50).collect() }
     }
 }
 
@@ -391,7 +385,7 @@ macro_rules! halls {
     };
 }
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct Stamped<const RELEASE: u32> {
     free: u32,
     stamp: u64,
@@ -403,7 +397,26 @@ impl<const RELEASE: u32> Default for Stamped<RELEASE> {
     }
 }
 
-halls!(Hall<SEATS, FIRST_ROW>, Holding<HOLDS, DOORS, RELEASE>, Stamped<RELEASE>);
+halls!(Hall<SEATS, FIRST_ROW>, Foyer<RELEASE>, Stamped<RELEASE>);
+
+/// A `Hall<1>` with another type of responses.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(transparent)]
+struct Numbered(Hall<1>);
+
+impl Service for Numbered {
+    type Command = ();
+    type Response = u32;
+    type Query = ();
+    type Answer = ();
+
+    fn apply(&mut self, (): ()) -> u32 {
+        self.0.apply(());
+        self.0.free
+    }
+
+    fn read(&self, (): ()) {}
+}
 
 #[tokio::test]
 async fn a_default_may_differ_at_each_start_if_replicas_are_not_compared() {
@@ -429,33 +442,22 @@ async fn another_default_is_refused_at_a_start_and_for_a_new_member() {
     assert!(refused.contains("`Default` differs"), "{refused}");
 
     group.nodes.clear();
-    for program in [Node::start::<Hall<5>>, Node::start::<Hall<1, 2>>, Node::start::<Holding<4>>] {
+    for program in [Node::start::<Hall<5>>, Node::start::<Hall<1, 2>>] {
         assert!(group.refusal(1, program).contains("`Default` differs"));
     }
 
     // The way back leads only to the earlier `Default`.
-    group.replace(1, Node::start::<Holding<0>>).await;
+    group.replace(1, Node::start::<Numbered>).await;
     group.nodes.clear();
     assert!(group.refusal(1, Node::start::<Hall<5>>).contains("`Default` differs"));
 }
 
 #[tokio::test]
 async fn the_order_of_a_hash_table_makes_no_other_default() {
-    let mut group = Group::of(Node::start::<Holding<0, 50>>, 1, |_, _| ());
+    let mut group = Group::of(Node::start::<Foyer<0>>, 1, |_, _| ());
     group.client::<Hall<1>>().write(()).await.unwrap();
-    group.replace(1, Node::start::<Holding<0, 50, 1>>).await;
+    group.replace(1, Node::start::<Foyer<1>>).await;
     assert_eq!(group.client::<Hall<1>>().read(()).await, Ok(0));
-}
-
-#[tokio::test]
-async fn a_shutdown_amid_a_rolling_upgrade_keeps_the_way_back_open() {
-    let mut group = Group::of(Node::start::<Hall<1>>, 3, |_, _| ());
-    group.healthy().await;
-    group.replace(1, Node::start::<Holding<0>>).await;
-    group.at::<Hall<1>>(1).write(()).await.unwrap();
-    group.healthy().await;
-    group.replace(1, Node::start::<Hall<1>>).await;
-    assert_eq!(group.at::<Hall<1>>(1).read(()).await, Ok(0));
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use synod_sdk::replicate::{Config, Node, Service};
 
 use crate::cluster::{TIMEOUT, run, synod, three_ports};
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Sum(u64);
 
 impl Service for Sum {
