@@ -20,6 +20,12 @@ use crate::remote::{RemoteFile, block_on, wait};
 
 /// Size of the pieces in which a file is uploaded.
 const PIECE_BYTES: u64 = 8 << 20;
+/// The mode of the bundle, which has the values of `--env`, and of the copies of inputs.
+pub(super) const PRIVATE_MODE: u16 = 0o600;
+
+fn access(mode: u16) -> Access {
+    Access::new(&synod_fs_client::Options::default().user, mode)
+}
 
 pub(super) struct Folder {
     pub(super) files: Client,
@@ -30,6 +36,11 @@ pub(super) struct Folder {
 impl Folder {
     pub(super) fn at(files: Client, path: &str, seal: Seal) -> io::Result<Self> {
         Ok(Self { files, path: path.parse().map_err(io::Error::other)?, seal })
+    }
+
+    /// Makes the folder, closed to the other users of a mount. Workers use their node's rights.
+    pub(super) fn make(&self) -> io::Result<()> {
+        wait(self.files.change(&self.path, Change::MakeDirectory(access(0o700))))
     }
 
     fn join(&self, name: &str) -> io::Result<Path> {
@@ -89,7 +100,7 @@ impl Folder {
         let header = header.hash();
         file.rewind()?;
         let mut whole = Hashing::new(file);
-        self.upload(&self.bundle(run)?, Layout::default(), &mut whole)?;
+        self.upload(&self.bundle(run)?, Layout::default(), PRIVATE_MODE, &mut whole)?;
         Ok(Seal { header, whole: whole.hash() })
     }
 
@@ -98,11 +109,11 @@ impl Folder {
         &self,
         path: &Path,
         layout: Layout,
+        mode: u16,
         mut from: impl Read,
     ) -> io::Result<u64> {
-        let access = Access::new(&synod_fs_client::Options::default().user, 0o644);
         let mut writer =
-            wait(self.files.create_as(path, layout, access, true))?.packing().writer(0);
+            wait(self.files.create_as(path, layout, access(mode), true))?.packing().writer(0);
         let mut bytes = 0;
         loop {
             let mut piece = Vec::with_capacity(PIECE_BYTES as usize);

@@ -12,7 +12,7 @@ use synod_fs_client::{Error, Layout, Path, Server};
 use synod_mapreduce_client::Outcome;
 use synod_mapreduce_core::cluster::{JobId, JobView, Paths, Seal, Split, Submission};
 
-use super::folder::Folder;
+use super::folder::{Folder, PRIVATE_MODE};
 use super::{Cluster, ClusterError, Result};
 use crate::input::Piece;
 use crate::plan::Plan;
@@ -180,6 +180,7 @@ fn cannot_stage(folder: &Folder, error: &io::Error) -> JobError {
 
 fn fill(cluster: &Cluster, folder: &Folder, bundle: &Bundle) -> io::Result<()> {
     let plan = &bundle.plan;
+    folder.make()?;
     // Only the submitter creates the draft. Its absence then proves that it was published.
     let draft = folder.draft()?;
     wait(folder.files.make_directory(&draft))?;
@@ -187,6 +188,7 @@ fn fill(cluster: &Cluster, folder: &Folder, bundle: &Bundle) -> io::Result<()> {
         folder.upload(
             &draft.join(marker).map_err(io::Error::other)?,
             Layout::default(),
+            0o644,
             io::empty(),
         )?;
     }
@@ -205,7 +207,7 @@ fn fill(cluster: &Cluster, folder: &Folder, bundle: &Bundle) -> io::Result<()> {
         let named =
             |error: io::Error| io::Error::other(format!("{}: {error}", file.path.display()));
         let source = input::open(&file.path).map_err(named)?.take(file.bytes);
-        folder.upload(&folder.input(number)?, layout, source)?;
+        folder.upload(&folder.input(number)?, layout, PRIVATE_MODE, source)?;
         file.verify().map_err(named)
     };
     thread::scope(|scope| {
