@@ -5,6 +5,7 @@ mod damage;
 mod exposure;
 mod facts;
 mod objects;
+mod privacy;
 mod space;
 mod tolerance;
 mod visibility;
@@ -172,9 +173,8 @@ impl S3 {
 }
 
 fn settings(more: &str) -> String {
-    format!(
-        "services = ['kv', 'fs', 's3']\ns3.listen = '127.0.0.1:0'\ns3.buckets = ['box']\n{KEYS}{more}"
-    )
+    let services = if more.contains("services =") { "" } else { "services = ['kv', 'fs', 's3']\n" };
+    format!("{services}s3.listen = '127.0.0.1:0'\ns3.buckets = ['box']\n{KEYS}{more}")
 }
 
 /// A cluster with the bucket `box`, once it takes writes.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use synod_cli::note;
-use synod_fs_client::objects::public::UNFINISHED_PREFIX;
+use synod_fs_client::working::PUT_PREFIX;
 use synod_fs_client::{Change, Client, Error, Path, Refusal};
 use synod_io::random;
 use tokio::time::timeout;
@@ -15,7 +15,7 @@ pub(crate) const CLEANUP: Duration = Duration::from_secs(5);
 /// The length of the random end of a draft's name.
 const RANDOM_DIGITS: usize = 8;
 
-/// A new temporary name in the directory of `path`. No public bucket shows a file with such a name.
+/// A new temporary name in the directory of `path`. S3 shows no file with such a name.
 pub(crate) fn beside(path: &Path) -> Result<Path, Refusal> {
     format!("{}{:0RANDOM_DIGITS$x}", stem(path), random::u64() as u32).parse()
 }
@@ -23,7 +23,7 @@ pub(crate) fn beside(path: &Path) -> Result<Path, Refusal> {
 /// The beginning that all drafts of `path` have in common.
 pub(crate) fn stem(path: &Path) -> String {
     let hash = synod_codec::hash(path.name().unwrap_or_default().as_bytes());
-    format!("{}/{UNFINISHED_PREFIX}{hash:016x}", path.parent().as_str().trim_end_matches('/'))
+    format!("{}/{PUT_PREFIX}{hash:016x}", path.parent().as_str().trim_end_matches('/'))
 }
 
 /// The [`stem`] that `draft` has, if it is a draft.

@@ -9,14 +9,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_fs_namespace::inode::{
     Delegation, InodeAnswer, InodeError, InodeQuery, Kind, Lock, Make, Name, Op, Opened, Outcome,
-    ReservationId, SessionId, Stat, Subject, Update,
+    Owner, ReservationId, SessionId, Stat, Subject, Update,
 };
-use synod_fs_namespace::objects::{ObjectAnswer, ObjectQuery};
+use synod_fs_namespace::objects::{BUCKET_MODE, ObjectAnswer, ObjectQuery};
 use synod_fs_namespace::quotas::{Quota, Room};
 use synod_fs_namespace::{Answer, Command, Done, InodeId, Query, Response};
 
 use crate::wire::Request;
-use crate::{Client, Error, File, Path, Refusal};
+use crate::{Access, Change, Client, Error, File, Path, Refusal};
 
 /// Sends the query of this name, and unwraps the answer of the same name.
 macro_rules! ask {
@@ -118,6 +118,17 @@ impl Client {
     /// Makes an inode in a directory that exists.
     pub async fn make(&self, make: Make) -> Result<Stat, Error> {
         first_stat(self.perform(Op::Make(make.into())).await?)
+    }
+
+    /// Makes a bucket that only its owner can enter through a mount, and the directories above it.
+    pub async fn make_bucket(&self, path: &Path, owner: &str) -> Result<Stat, Error> {
+        let mut make = Make::new(path, Kind::Directory);
+        make.update.mode = Some(BUCKET_MODE);
+        make.update.owner = Some(Owner { name: owner.into(), id: None });
+        if self.find(&path.parent()).await?.is_none() {
+            self.change(&path.parent(), Change::MakeDirectory(Access::new(owner, 0o755))).await?;
+        }
+        self.make(make).await
     }
 
     /// Changes the attributes or the length of an inode, atomically.

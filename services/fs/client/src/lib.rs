@@ -59,6 +59,6 @@ pub use synod_fs_core::client::locks;
 pub use synod_fs_namespace::chunks::{Chunk, Fault};
 pub use synod_fs_namespace::{
     Access, Affected, Attribute, Change, Deleted, Error as Refusal, Health, InodeId, Layout, Path,
-    SNAPSHOTS, Server, Status, Survey, Usage, inode, objects, quotas,
+    SNAPSHOTS, Server, Status, Survey, Usage, inode, objects, quotas, working,
 };
 pub use write::Writer;

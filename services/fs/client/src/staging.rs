@@ -98,8 +98,8 @@ impl Client {
     /// # Errors
     /// After [`InodeError::NoRoom`] nothing was changed, and the usual way may work.
     pub async fn make_whole(&self, mut make: Make, contents: Bytes) -> Result<(), Error> {
-        if (1..=MAX_CONTENTS_BYTES).contains(&contents.len()) {
-            make.update.contents = Some(contents);
+        if contents.len() <= MAX_CONTENTS_BYTES {
+            make.update.contents = (!contents.is_empty()).then_some(contents);
             return self.make(make).await.map(drop);
         }
 

@@ -77,6 +77,7 @@ mod trash;
 mod tree;
 mod undelete;
 mod update;
+pub mod working;
 
 pub use command::{
     Access, Attribute, Change, Command, Done, Duty, Entry, InodeId, Layout, LeaseRequest,

@@ -36,6 +36,7 @@ use serde::{Deserialize, Serialize};
 use synod_codec::hash_chained;
 
 use crate::inode::{InodeError, Opened};
+use crate::working::is_reserved_key;
 use crate::{InodeId, Layout, Namespace, Path};
 pub use inheritance::{WITHHELD, is_inherited};
 
@@ -55,6 +56,8 @@ pub const TAGS: &str = "s3.tags";
 pub const ACL: &str = "s3.acl";
 /// The directory that holds the buckets, unless a node's file names another.
 pub const DEFAULT_ROOT: &str = "/buckets";
+/// The mode of a new bucket, which closes it to the other users of a mount.
+pub const BUCKET_MODE: u16 = 0o700;
 /// The entity tag of empty contents: their MD5 sum.
 const EMPTY_ETAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
 
@@ -130,6 +133,7 @@ pub struct Put {
 #[non_exhaustive]
 pub enum ObjectOp {
     /// Makes a bucket with this owner and these attributes, and the directories above it: the bucket.
+    /// Its mode is 755, so only old logs and nodes up to 0.1.6 have this command.
     MakeBucket(Path, String, Attributes),
     /// Removes an empty bucket, with its uploads: nothing.
     RemoveBucket(Path),
@@ -312,7 +316,10 @@ impl<R: Rules> Namespace<R> {
             }
             ObjectQuery::Get(key, with_contents) => {
                 let bucket = self.bucket(&key.bucket)?;
-                let found = self.find_object(bucket, &key.name).filter(|id| !self.is_hidden(*id));
+                let is_working =
+                    is_reserved_key(&key.name) && self.is_working_key(bucket, &key.name);
+                let found = self.find_object(bucket, &key.name);
+                let found = found.filter(|id| !is_working && !self.is_hidden(*id));
                 let object = found.map(|id| Box::new(self.object(key, id, *with_contents)));
                 // The bucket's attributes decide who may read, as of the same instant as the object.
                 ObjectAnswer::Get(self.object_attributes(bucket), object)

@@ -83,7 +83,7 @@ pub struct Namespace<R = Sound> {
     pub(crate) details: OrdMap<InodeId, Details>,
     /// By directory and name, so that moving a directory touches nothing in it.
     pub(crate) entries: OrdMap<(InodeId, Arc<str>), InodeId>,
-    /// The entries of each inode that is no directory. Derived from `entries`, like the next four.
+    /// The entries of each inode that is no directory. Derived from `entries`, like the next five.
     pub(crate) names: OrdSet<(InodeId, InodeId, Arc<str>)>,
     /// The entries that sort differently as keys of objects: by directory, label and inode.
     pub(crate) labels: OrdSet<(InodeId, Arc<str>, InodeId)>,
@@ -92,6 +92,8 @@ pub struct Namespace<R = Sound> {
     pub(crate) subdirectories: OrdMap<InodeId, u32>,
     /// The directories that are named `.snapshot`.
     pub(crate) snapshot_directories: OrdSet<InodeId>,
+    /// The entries of files that have the [name of a draft](crate::working::is_draft_name).
+    pub(crate) named_drafts: OrdSet<(InodeId, Arc<str>)>,
     pub(crate) slots: OrdMap<Slot, Handle>,
     /// The slots of truncated files that use only this many bytes of their chunk.
     pub(crate) cuts: OrdMap<Slot, u32>,
@@ -180,6 +182,7 @@ impl<R: Rules> Namespace<R> {
             parents: OrdMap::new(),
             subdirectories: OrdMap::new(),
             snapshot_directories: OrdSet::new(),
+            named_drafts: OrdSet::new(),
             slots: OrdMap::new(),
             cuts: OrdMap::new(),
             chunks: OrdMap::new(),

@@ -145,10 +145,19 @@ impl<R: Rules> Namespace<R> {
 
     /// All inodes at and below `root`, including snapshots.
     pub(crate) fn subtree(&self, root: InodeId) -> impl Iterator<Item = InodeId> {
+        self.subtree_without(root, |_, _| false)
+    }
+
+    /// Like `subtree`, without the entries that `skips` selects and all that is below them.
+    pub(crate) fn subtree_without(
+        &self,
+        root: InodeId,
+        skips: impl Fn(&str, InodeId) -> bool,
+    ) -> impl Iterator<Item = InodeId> {
         let mut stack = vec![self.children(root, "")];
         once(root).chain(from_fn(move || {
             loop {
-                if let Some((_, child)) = stack.last_mut()?.next() {
+                if let Some((_, child)) = stack.last_mut()?.find(|(name, id)| !skips(name, *id)) {
                     stack.push(self.children(child, ""));
                     return Some(child);
                 }

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::command::DEFAULT_GROUP;
 use crate::objects::keys::label;
 use crate::path::MAX_PATH_BYTES;
+use crate::working::is_draft_name;
 use crate::{Access, Attribute, Error, InodeId, Layout, Namespace, Path, SNAPSHOTS};
 
 pub(crate) const ROOT: InodeId = InodeId(1);
@@ -376,6 +377,7 @@ impl<R: Rules> Namespace<R> {
             self.snapshot_directories.extend((&*entry.1 == SNAPSHOTS).then_some(id));
         } else {
             self.names.insert((id, entry.0, entry.1.clone()));
+            self.named_drafts.extend(is_draft_name(&entry.1).then(|| entry.clone()));
         }
         self.heap_bytes += entry.1.len();
         let previous = self.entries.insert(entry, id);
@@ -396,6 +398,7 @@ impl<R: Rules> Namespace<R> {
             self.snapshot_directories.remove(&id);
         } else {
             self.names.remove(&(id, entry.0, entry.1.clone()));
+            self.named_drafts.remove(entry);
         }
         id
     }

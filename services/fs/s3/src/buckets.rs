@@ -54,12 +54,7 @@ impl Gateway {
             let Ok(path) = self.bucket(name) else { continue };
             // A cluster that refuses writes must still serve the buckets that it has.
             while self.bucket_attributes(&path).await.is_err() {
-                let op = ObjectOp::MakeBucket(
-                    path.clone(),
-                    Requester::Configured.name(),
-                    Attributes::new(),
-                );
-                match self.client.perform(Op::Object(op.into())).await {
+                match self.client.make_bucket(&path, &Requester::Configured.name()).await {
                     Ok(_) | Err(Error::Refused(Refusal::Exists)) => break,
                     // A leader that runs 0.1.5 refuses objects until it has seen feature level 7.
                     Err(
@@ -226,10 +221,20 @@ impl Gateway {
                 acl.name()
             ));
         }
-        let attributes = acl::attributes(acl);
-        let op = ObjectOp::MakeBucket(bucket.clone(), call.requester.name(), attributes);
-        match self.client.perform(Op::Object(op.into())).await {
-            Ok(_) => Ok(made),
+        match self.client.make_bucket(&bucket, &call.requester.name()).await {
+            Ok(stat) => {
+                for (name, value) in acl::attributes(acl) {
+                    let subject = stat.status.id.into();
+                    let set = Op::SetAttribute { subject, name, value: Some(value), exists: None };
+                    self.client.perform(set).await.map_err(|error| {
+                        s3_error!(
+                            InternalError,
+                            "the bucket was made, but may lack its ACL: {error}"
+                        )
+                    })?;
+                }
+                Ok(made)
+            }
             Err(Error::Refused(Refusal::Exists)) => match self.bucket_attributes(&bucket).await {
                 Ok(_) => Err(s3_error!(
                     BucketAlreadyOwnedByYou,

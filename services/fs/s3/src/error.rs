@@ -31,7 +31,8 @@ pub(crate) fn translate(error: Error) -> S3Error {
         Error::Refused(Refusal::NotFound) => no_key(),
         Error::Refused(Refusal::NotEmpty) => s3_error!(
             BucketNotEmpty,
-            "the bucket has objects, or files that are no objects, such as symbolic links"
+            "the bucket has objects, or other files, such as symbolic links or those of an unfinished \
+             job or upload; `synod fs ls` shows them"
         ),
         Error::Refused(Refusal::ReadOnly) => s3_error!(AccessDenied, "the object {error}"),
         Error::Refused(Refusal::BadPath | Refusal::NotADirectory) => {

@@ -27,6 +27,12 @@ const MIN_PART_BYTES: u64 = 5 << 20;
 /// The first letter of an upload's id. Some clients take an id of decimal digits for a number, and
 /// lose its leading zeros. The letter is no hexadecimal digit, so older ids without it remain valid.
 const ID_PREFIX: char = 'u';
+/// The attribute of a copied part that holds the mode of its source.
+const SOURCE_MODE: &str = "s3.source-mode";
+
+fn source_mode(part: &Part) -> Option<u16> {
+    Some(u16::from_le_bytes(part.attributes.get(SOURCE_MODE)?[..].try_into().ok()?))
+}
 
 pub(crate) fn format_id(id: u64) -> String {
     format!("{ID_PREFIX}{id:016x}")
@@ -181,7 +187,8 @@ impl Gateway {
         claims.length = Some(range.end - range.start);
         claims.algorithm = Sums::of(&upload.attributes).whole.map(|sum| sum.algorithm);
 
-        let inherited = acl::inherited(&object.attributes);
+        let mut inherited = acl::inherited(&object.attributes);
+        inherited.insert(SOURCE_MODE.into(), object.opened.stat.mode.to_le_bytes().to_vec().into());
         let contents = self.contents(*object, range, None).await?;
         let received = self.receive(&call, &key, contents, &claims).await?;
         let (etag, sum) =
@@ -301,7 +308,13 @@ impl Gateway {
         // digests above were joined.
         let body = Body::Parts(id, parts.iter().map(|part| (part.number, part.id)).collect());
         match self.commit(call, key, body, &attributes).await {
-            Ok(_) => Ok(attributes),
+            Ok(stat) => {
+                let modes = parts.iter().filter_map(|part| source_mode(part));
+                if let Some(common) = modes.reduce(|common, mode| common & mode) {
+                    self.narrow(&stat, common).await?;
+                }
+                Ok(attributes)
+            }
             Err(CommitError::Stale) => {
                 Err(s3_error!(InvalidPart, "a part has just been sent again"))
             }

@@ -12,11 +12,14 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use hyper::header::{IF_MATCH, IF_NONE_MATCH};
 use s3s::dto::{self, CopySource, ETag, ETagCondition, Timestamp};
 use s3s::{S3Result, s3_error};
-use synod_fs_client::inode::{Op, Stat};
+use synod_fs_client::inode::{Op, Stat, Update};
 use synod_fs_client::objects::public::Acl;
 use synod_fs_client::objects::{
-    Attributes, Body, Condition, ETAG, Key, MAX_KEY_BYTES, MAX_PAGE, Object, ObjectOp, Put, TAGS,
+    Attributes, Body, Condition, ETAG, Key, MAX_KEY_BYTES, MAX_PAGE, Object, ObjectAnswer,
+    ObjectOp, ObjectQuery, Put, TAGS,
 };
+use synod_fs_client::working::is_reserved_key;
+use synod_io::mode;
 use synod_rights::Kind;
 
 use crate::access::Requester;
@@ -83,6 +86,12 @@ pub(crate) fn first_attributes(
     // The library checks the key in a URL, but not that in a form.
     if key.name.len() > MAX_KEY_BYTES {
         return Err(s3_error!(KeyTooLongError, "a key has at most {MAX_KEY_BYTES} bytes"));
+    }
+    if is_reserved_key(&key.name) {
+        return Err(s3_error!(
+            InvalidArgument,
+            "the key has a name that is reserved for synod's working files"
+        ));
     }
     let acl = acl.map(|acl| acl::named(acl.as_str())).transpose()?;
     if let Some(acl) = acl.filter(|acl| *acl != Acl::Private) {
@@ -278,13 +287,29 @@ impl Gateway {
                 _ => Body::Copy(object.opened.stat.status.id, etag.clone()),
             };
             match self.commit(&mut call, &key, body, &attributes).await {
-                Ok(stat) => return Ok(copy_output(etag, &stat, &sums)),
+                Ok(stat) => {
+                    self.narrow(&stat, object.opened.stat.mode).await?;
+                    return Ok(copy_output(etag, &stat, &sums));
+                }
                 // The source was written or freed after it was read, so `attributes` are outdated.
                 Err(CommitError::Stale) => {}
                 Err(error) => return Err(error.into()),
             }
         }
         Err(s3_error!(ServiceUnavailable, "the source keeps changing; nothing was copied"))
+    }
+
+    /// Takes from a new copy the rights that the group and others lack on its source.
+    pub(crate) async fn narrow(&self, copy: &Stat, source_mode: u16) -> S3Result {
+        let narrowed = mode::of_merged(copy.mode.into(), (source_mode & 0o777).into()) as u16;
+        if narrowed != copy.mode {
+            let mut update = Update::default();
+            update.mode = Some(narrowed);
+            self.client.update(copy.status.id, update).await.map_err(|error| {
+                s3_error!(InternalError, "the copy was made, but may have a wider mode: {error}")
+            })?;
+        }
+        Ok(())
     }
 
     /// The checksums of a copy. Its contents are read only if the source lacks a checksum of them.
@@ -328,6 +353,13 @@ impl Gateway {
         conditions: Vec<Condition>,
     ) -> S3Result {
         requester.may_use(Kind::Write, &key)?;
+        // A working file is no object, so there is nothing to remove.
+        if is_reserved_key(&key.name)
+            && let ObjectAnswer::Get(_, None) =
+                self.query(ObjectQuery::Get(key.clone(), false)).await?
+        {
+            return Ok(());
+        }
         self.perform(ObjectOp::Remove(key, conditions)).await.map(drop)
     }
 

@@ -19,7 +19,7 @@ use synod_fs_client::{Client, Error, Refusal, check_visible};
 use synod_fs_namespace::chunks::RequestId;
 use synod_fs_namespace::disks::DiskQuery;
 use synod_fs_namespace::inode::Op;
-use synod_fs_namespace::objects::{Attributes, DEFAULT_ROOT, ObjectOp, check_bucket_name};
+use synod_fs_namespace::objects::{BUCKET_MODE, DEFAULT_ROOT, check_bucket_name};
 use synod_fs_namespace::{Access, Change, Command, Namespace, Path, Query};
 use synod_http::{Caller, Denial, RequestContext, Security, refuse};
 use synod_io::task::spawn_blocking;
@@ -44,7 +44,7 @@ pub(crate) struct Console {
 pub(crate) struct S3 {
     /// The directory that holds the buckets.
     #[serde(default = "default_root")]
-    root: Path,
+    pub(crate) root: Path,
     access_key: Option<String>,
     secret_key: Option<String>,
 }
@@ -202,14 +202,13 @@ impl Console {
         check_bucket_name(name).map_err(Failure::invalid)?;
         let path = self.s3.root.join(name).map_err(Failure::invalid)?;
         let owner = caller.name().unwrap_or("console");
-        let change = Change::MakeDirectory(Access::new(owner, 0o755));
+        let change = Change::MakeDirectory(Access::new(owner, BUCKET_MODE));
         authorize_by_path(
             caller,
             &Request::Command(Command::Change(UNSENT, path.clone(), change)),
         )?;
 
-        let op = ObjectOp::MakeBucket(path, owner.into(), Attributes::new());
-        self.client.perform(Op::Object(op.into())).await?;
+        self.client.make_bucket(&path, owner).await?;
         Ok(Value::Null)
     }
 

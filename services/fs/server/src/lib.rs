@@ -11,6 +11,7 @@
 //! | `master`, `startup` | commands and queries to this node's copy of the master; the steps before it serves |
 //! | `permit`, `inquiry` | permission checks, for a member's callers and for those of storage nodes |
 //! | `quota`, `pressure` | the limits that are checked before the log; writes on full disks |
+//! | `new_buckets`, `drafts` | closes new buckets to other users; deletes the drafts of dead writers |
 //! | `storage` | storage nodes |
 //! | `indirect`, `packer` | reads of logged and composite chunks; the leader's packing of small files |
 //! | `salvage` | finds the lost bytes of chunks that have no intact copy |
@@ -33,6 +34,7 @@ mod connection;
 mod console;
 mod damage;
 mod directory;
+mod drafts;
 mod founding;
 mod heartbeat;
 mod indirect;
@@ -40,6 +42,7 @@ mod inquiry;
 mod journal;
 mod lifecycle;
 mod master;
+mod new_buckets;
 mod owner;
 mod pace;
 mod packer;

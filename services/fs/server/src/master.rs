@@ -20,8 +20,8 @@ use synod_fs_namespace::disks::{DiskAnswer, DiskCommand, DiskQuery, is_disk};
 use synod_fs_namespace::inode::{InodeAnswer, InodeError, InodeQuery, Op, Subject};
 use synod_fs_namespace::objects::ObjectOp;
 use synod_fs_namespace::{
-    Answer, Command, Done, Drain, Entry, Error, Heartbeat, Namespace, Query, Reports, Response,
-    Roster, Survey,
+    Answer, Command, Done, Drain, Entry, Error, Heartbeat, Namespace, Path, Query, Reports,
+    Response, Roster, Survey,
 };
 use synod_io::sync::lock;
 use synod_lifecycle::{ClusterState, DiskUsage, FeatureLevel};
@@ -57,6 +57,8 @@ pub(crate) type Answered = Result<Answer, Error>;
 
 pub(crate) struct Master {
     pub(crate) group: Handle<Namespace, Oneshot<Namespace>>,
+    /// The directory that holds the buckets.
+    pub(crate) bucket_root: Path,
     /// This node has applied all that was committed before then. The audit's reads keep it recent.
     current_at: Mutex<Option<Instant>>,
     pub(crate) pressure: Pressure,
@@ -81,9 +83,10 @@ pub(crate) struct Master {
 }
 
 impl Master {
-    pub(crate) fn new(group: Handle<Namespace, Oneshot<Namespace>>) -> Self {
+    pub(crate) fn new(group: Handle<Namespace, Oneshot<Namespace>>, bucket_root: Path) -> Self {
         Self {
             group,
+            bucket_root,
             current_at: Mutex::default(),
             pressure: Pressure::default(),
             salvage: Salvage::default(),
@@ -139,6 +142,18 @@ impl Master {
             **op = remove(key.clone(), conditions.clone());
         }
 
+        if let Some(make_bucket) = self.bucket_for(&command).await {
+            // After a refusal, the command must not make the bucket with an open mode.
+            let response = self.propose_now(make_bucket).await?;
+            if !matches!(response, Ok(Done::Changed(_)) | Err(Error::Exists)) {
+                return Ok(response);
+            }
+        }
+        self.propose_now(command).await
+    }
+
+    /// Proposes a command with the current time, and again while a mount holds it up.
+    async fn propose_now(&self, command: Command) -> Result<Response, Declined> {
         // The time travels in the entry, so that every node records the same one. The state does
         // not remember a request that met a reservation, so its id can be proposed again.
         let started_at = Instant::now();

@@ -18,7 +18,7 @@ use synod_fs_namespace::chunks::Fault;
 use synod_fs_namespace::{Answer, Namespace, Query};
 use synod_http::{JsonService, Needs};
 use synod_io::random;
-use synod_runtime::{Handle, Oneshot, Unfit};
+use synod_runtime::Unfit;
 use synod_tls::Connector;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
@@ -97,9 +97,9 @@ impl FileServer {
         address: String,
         config: Config,
         store: Store,
-        group: Handle<Namespace, Oneshot<Namespace>>,
+        master: Master,
     ) -> Self {
-        let master = Arc::new(Master::new(group));
+        let master = Arc::new(master);
         let (access, members) = (MasterAccess::Local(master.clone()), vec![address.clone()]);
         let node = Node::new((cluster, id), address, config, Arc::new(store), access, members);
         node.store.offer((cluster.0, id));
@@ -111,6 +111,7 @@ impl FileServer {
         background.spawn(node.clone().watch_turnover(master.clone()));
         background.spawn(node.clone().pack_small_files(master.clone()));
         background.spawn(node.clone().find_losses(master.clone()));
+        background.spawn(crate::drafts::delete_abandoned(master.clone(), node.client.clone()));
         Self { node, master, background }
     }
 

@@ -7,6 +7,7 @@ use synod_http::{Hosted, Needs};
 use synod_runtime::{AnySeed, Handle, Oneshot};
 use synod_service::{Base, Front, Offline, Profile, Service, Volume};
 
+use crate::master::Master;
 use crate::yielding::Yielding;
 use crate::{Config, FileLifecycle, FileServer, Store, console};
 
@@ -64,10 +65,12 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMes
         if let Some(watch) = watches.find(|watch| watch.dir() == config.dir) {
             store.watch = watch.clone();
         }
+        let s3: console::S3 = file.settings("s3")?;
+        let master = Master::new(master, s3.root.clone());
         let server = FileServer::start((cluster, id), address, config, store, master);
         let shown = server.shown().streaming(crate::webhdfs::routes(server.client(), id));
         let shown = shown.needs(crate::webhdfs::PREFIX, Needs::User);
-        let routes = server.console(file.settings("s3")?);
+        let routes = server.console(s3);
         let shown = shown.streaming(routes).needs(console::PREFIX, Needs::User);
         let hosted = Hosted::new(shown).with_lifecycle(server.lifecycle());
         Ok(Front { shown: Some(hosted), stop: Some(Box::pin(server.stop())), attach: None })

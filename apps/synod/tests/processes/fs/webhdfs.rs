@@ -6,6 +6,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use serde_json::Value;
+use synod_fs_client::working::UPLOAD_PREFIX;
 use synod_fs_client::{Change, Client};
 
 use super::{ALL, path, read, start};
@@ -38,7 +39,7 @@ pub(crate) fn call(cluster: &Cluster, method: &str, rest: &str, body: &str) -> (
     follow(method, &format!("http://{}/webhdfs/v1{rest}", cluster.https[0]), body)
 }
 
-pub(super) fn json(cluster: &Cluster, method: &str, rest: &str) -> (u16, Value) {
+pub(crate) fn json(cluster: &Cluster, method: &str, rest: &str) -> (u16, Value) {
     let (status, body) = call(cluster, method, rest, "");
     (status, serde_json::from_str(&body).unwrap())
 }
@@ -122,15 +123,26 @@ async fn each_step_of_opening_a_small_file_asks_the_master_once() {
     until("no background work adds to the two reads", is_within).await;
 }
 
-/// Sends the first four of eight bytes, and waits until the new file exists.
+/// Sends the first four of eight bytes, and waits until the draft exists.
 async fn begin_upload(cluster: &Cluster, client: &Client, name: &str) -> TcpStream {
     let mut stream = TcpStream::connect(&cluster.https[0]).unwrap();
     let target = format!("/webhdfs/v1{name}?op=CREATE&overwrite=true&data=true");
     write!(stream, "PUT {target} HTTP/1.0\r\nhost: synod\r\ncontent-length: 8\r\n\r\nhalf")
         .unwrap();
-    let exists = async || client.status(&path(name)).await.ok().filter(|file| file.size == 0);
-    until("the upload has begun", exists).await;
+    let has_draft = async || {
+        let entries = client.list(&path(name).parent()).await.ok()?;
+        entries.iter().any(|(name, _)| name.starts_with(UPLOAD_PREFIX)).then_some(())
+    };
+    until("the upload has begun", has_draft).await;
     stream
+}
+
+/// Sends the other four bytes, and returns the response.
+fn finish_upload(mut stream: TcpStream) -> String {
+    let mut page = String::new();
+    stream.write_all(b"done").unwrap();
+    stream.read_to_string(&mut page).unwrap();
+    page
 }
 
 #[tokio::test]
@@ -138,20 +150,23 @@ async fn begin_upload(cluster: &Cluster, client: &Client, name: &str) -> TcpStre
 async fn a_second_writer_is_refused_and_the_first_goes_on() {
     let (cluster, client) = start(3, "").await;
     assert_eq!(call(&cluster, "PUT", "/other?op=CREATE", "other").0, 201);
-    let (mut stream, mut page) = (begin_upload(&cluster, &client, "/f").await, String::new());
+    assert_eq!(call(&cluster, "PUT", "/f?op=CREATE", "old").0, 201);
+    let stream = begin_upload(&cluster, &client, "/f").await;
+    let _other_stream = begin_upload(&cluster, &client, "/d/new").await;
     for (method, rest) in [
         ("POST", "/f?op=APPEND&noredirect=true"),
         ("POST", "/f?op=APPEND&data=true"),
         ("PUT", "/f?op=CREATE&overwrite=true&noredirect=true"),
         ("PUT", "/f?op=CREATE&overwrite=true&data=true"),
+        ("PUT", "/d/new?op=CREATE&noredirect=true"),
+        ("PUT", "/d/new?op=CREATE&data=true"),
         ("POST", "/f?op=TRUNCATE&newlength=0"),
         ("POST", "/other?op=CONCAT&sources=/f"),
     ] {
         let answer = follow(method, &format!("http://{}/webhdfs/v1{rest}", cluster.https[1]), "");
         assert!(answer.0 == 403 && answer.1.contains("AlreadyBeingCreated"), "{rest}: {answer:?}");
     }
-    stream.write_all(b"done").unwrap();
-    stream.read_to_string(&mut page).unwrap();
+    let page = finish_upload(stream);
     assert!(page.contains(" 201 "), "{page}");
     // The locks are free once the answers have arrived.
     assert_eq!(call(&cluster, "POST", "/other?op=CONCAT&sources=/f", "").0, 200);
@@ -170,36 +185,72 @@ async fn a_second_writer_is_refused_and_the_first_goes_on() {
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
-async fn an_upload_fails_if_its_file_is_deleted_but_not_if_it_is_moved() {
+async fn an_upload_fails_if_its_directory_is_deleted_or_moved() {
     let (cluster, client) = start(1, "").await;
     let delete = || Change::Delete { recursive: true };
     for (changes, status) in [
         (vec![delete()], " 404 "),
         (vec![delete(), Change::Purge], " 403 "),
-        (vec![Change::Rename { to: path("/moved"), replace: false }], " 201 "),
+        (vec![Change::Rename { to: path("/moved"), replace: false }], " 404 "),
     ] {
-        let (mut stream, mut page) = (begin_upload(&cluster, &client, "/d/f").await, String::new());
+        let stream = begin_upload(&cluster, &client, "/d/f").await;
         for change in changes {
             client.change(&path("/d"), change).await.unwrap();
         }
-        stream.write_all(b"done").unwrap();
-        stream.read_to_string(&mut page).unwrap();
+        let page = finish_upload(stream);
         assert!(page.contains(status), "{page}");
     }
-    assert_eq!(read(&client, "/moved/f").await.unwrap(), b"halfdone");
 }
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
-async fn an_upload_that_breaks_off_leaves_no_file_and_brings_back_the_replaced_one() {
-    let (cluster, client) = start(1, "").await;
-    assert_eq!(call(&cluster, "PUT", "/old?op=CREATE", "precious").0, 201);
-    for name in ["/new", "/old"] {
-        drop(begin_upload(&cluster, &client, name).await);
-    }
-    let is_undone = async || {
-        let names = client.list(&path("/")).await.ok()?;
-        (names.len() == 1 && read(&client, "/old").await.ok()? == b"precious").then_some(())
+async fn readers_get_the_old_file_or_none_until_an_upload_is_whole() {
+    let (mut cluster, client) = start(1, "").await;
+    assert_eq!(call(&cluster, "PUT", "/old/f?op=CREATE&permission=640", "precious").0, 201);
+    let begin_both = async |cluster: &Cluster| {
+        let old = begin_upload(cluster, &client, "/old/f").await;
+        [old, begin_upload(cluster, &client, "/new/f").await]
     };
-    until("both uploads are undone", is_undone).await;
+    let unchanged = [
+        ("GET", "/old/f?op=OPEN", "", 200, "precious"),
+        ("GET", "/new/f?op=OPEN", "", 404, ""),
+        ("GET", "/new?op=LISTSTATUS", "", 200, "[]"),
+    ];
+
+    // The client breaks off.
+    let streams = begin_both(&cluster).await;
+    check(&cluster, &unchanged);
+    drop(streams);
+    let is_clean = async || {
+        let mut left = client.list(&path("/new")).await.ok()?;
+        left.extend(client.list(&path("/old")).await.ok()?);
+        let is_free = ["old", "new"].iter().all(|name| {
+            let create = format!("/{name}/f?op=CREATE&overwrite=true&noredirect=true");
+            call(&cluster, "PUT", &create, "").0 == 200
+        });
+        (left.len() == 1 && is_free).then_some(())
+    };
+    until("the drafts and the locks are gone", is_clean).await;
+    check(&cluster, &unchanged);
+
+    // The uploads end. The replacement is as closed as the old file.
+    for stream in begin_both(&cluster).await {
+        assert!(finish_upload(stream).contains(" 201 "));
+    }
+    let finished = [
+        ("GET", "/old/f?op=OPEN", "", 200, "halfdone"),
+        ("GET", "/old/f?op=GETFILESTATUS", "", 200, r#""permission":"640""#),
+        ("GET", "/new/f?op=GETFILESTATUS", "", 200, r#""permission":"644""#),
+        ("PUT", "/old/f?op=CREATE&overwrite=true&permission=666", "precious", 201, ""),
+        ("GET", "/old/f?op=GETFILESTATUS", "", 200, r#""permission":"640""#),
+        ("DELETE", "/new/f?op=DELETE", "", 200, "true"),
+    ];
+    check(&cluster, &finished);
+
+    // The node dies.
+    let _streams = begin_both(&cluster).await;
+    cluster.kill(1);
+    cluster.run(1);
+    until("the node serves", async || read(&client, "/old/f").await.ok()).await;
+    check(&cluster, &unchanged);
 }

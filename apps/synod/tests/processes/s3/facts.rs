@@ -1,7 +1,6 @@
 //! Each front end writes a file into a bucket. `services/fs/DESIGN.md` has the table of results.
 
-use std::io::Write;
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use ring::hmac;
 use synod_error::ErrorMessage;
@@ -10,7 +9,6 @@ use synod_fs_client::objects::{ACL, Key, Object, ObjectAnswer, ObjectQuery};
 use synod_fs_client::{Client, Options, Path};
 use synod_io::clock::now_ms;
 
-use super::access::policy;
 use super::{Response, S3, elements, start};
 use crate::cluster::{Cluster, run, until};
 use crate::fs::mount::{Mount, runs_here};
@@ -175,12 +173,12 @@ const ROWS: &[Row] = {
         ("put-over", Way::Put, Here, "bob", 0o600, Private),
         ("form", Way::Form, Absent, "synod", 0o644, Neither),
         ("form-over", Way::Form, Here, "bob", 0o600, Private),
-        ("copy", Way::Copy, There, "synod", 0o644, Private),
+        ("copy", Way::Copy, There, "synod", 0o600, Private),
         ("command", Shell("synod fs put -r local $here"), Absent, "ann", 0o640, Neither),
         ("command-over", Shell("synod fs put --force local/f $here/f"), Here, "bob", 0o600, Private),
         ("rename", Shell("synod fs mv $there $here"), There, "bob", 0o600, Both),
         ("webhdfs", Way::WebHdfs, Absent, "cy", 0o640, Neither),
-        ("webhdfs-over", Way::WebHdfs, Here, "cy", 0o640, Private),
+        ("webhdfs-over", Way::WebHdfs, Here, "bob", 0o600, Private),
         ("job", Shell("synod job run --map cat -i local/f -o synod://$here --reduces 1"), Absent, "synod", 0o644, Neither),
         ("snapshot", Shell("synod fs snapshot $there $here"), There, "bob", 0o600, Private),
         ("undelete", Shell("synod fs rm -r $here; synod fs undelete $here"), Here, "bob", 0o600, Both),
@@ -346,24 +344,6 @@ async fn a_restore_does_not_publish_a_bucket_in_use_again() {
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
-async fn an_unfinished_file_is_not_public_under_a_policy() {
-    let site = Site::start("").await;
-    site.s3.done(&format!("PUT /box?policy= {}", policy("s3:GetObject", "box/d/.*"))).await;
-    site.plant("/buckets/box/d/f", "private").await;
-    let mut put = site.cluster.command(&["fs", "put", "--force", "-", "/buckets/box/d/f"]);
-    let mut put = put.stdin(Stdio::piped()).spawn().unwrap();
-    put.stdin.as_mut().unwrap().write_all(b"secret").unwrap();
-
-    let unfinished = until("the upload has begun", async || {
-        let listing = site.s3.done("GET /box").await.body;
-        elements(&listing, "Key").into_iter().find(|key| *key != "d/f").map(str::to_owned)
-    });
-    assert!(!site.is_public(&format!("box/{}", unfinished.await)).await);
-    assert!(put.wait().unwrap().success());
-}
-
-#[tokio::test]
-#[ignore = "ci: starts real processes"]
 async fn a_copy_in_parts_stays_private_and_a_concatenation_public() {
     let site = Site::start("").await;
     assert_eq!(site.s3.send("PUT /open", &[("x-amz-acl", "public-read")]).await.status, 200);
@@ -377,6 +357,7 @@ async fn a_copy_in_parts_stays_private_and_a_concatenation_public() {
     let parts = format!("<CompleteMultipartUpload><Part>{part}</Part></CompleteMultipartUpload>");
     site.s3.done(&format!("POST /open/copy?{upload} {parts}")).await;
     assert!(!site.is_public("open/copy").await);
+    assert_eq!(site.object("open", "copy").await.opened.stat.mode, 0o600);
 
     for name in ["log", "more"] {
         site.plant(&format!("/buckets/box/{name}"), "public-read").await;

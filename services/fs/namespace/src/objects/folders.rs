@@ -65,9 +65,11 @@ impl<R: Rules> Namespace<R> {
         inode.is_directory() && inode.size == 0 && inode.accessed_ms == HIDDEN_ACCESSED_MS
     }
 
-    /// Whether all branches of a tree end in hidden folders. A very large tree may get `false`.
+    /// Whether all branches of a tree end in hidden folders or working files. A very large tree may
+    /// get `false`.
     pub(super) fn is_all_hidden(&self, root: InodeId) -> bool {
-        self.subtree(root).enumerate().all(|(count, id)| {
+        let tree = self.subtree_without(root, |name, id| self.is_working(name, id));
+        tree.enumerate().all(|(count, id)| {
             let inode = &self.inodes[&id];
             count < MAX_SEARCHED && (inode.is_directory() && inode.size > 0 || self.is_hidden(id))
         })

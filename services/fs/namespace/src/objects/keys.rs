@@ -106,6 +106,20 @@ impl<R: Rules> Namespace<R> {
         plain.filter(is_file).or_else(|| self.follow(directory, &escape(last, "")).filter(is_file))
     }
 
+    /// Whether a key names a [working file](crate::working), or leads through a working folder.
+    pub(super) fn is_working_key(&self, bucket: InodeId, key: &str) -> bool {
+        let (names, last) = split(key);
+        let mut directory = bucket;
+        for name in names.iter().map(String::as_str).chain([last]) {
+            let Some(id) = self.lookup((directory, name)) else { break };
+            if self.is_working(name, id) {
+                return true;
+            }
+            directory = id;
+        }
+        false
+    }
+
     /// The [arrival](Self::tree_arrival_ms) of the directory that holds a key.
     pub(super) fn arrival_above(&self, key: &super::Key) -> u64 {
         self.way_to(key).last().map_or(0, |directory| self.tree_arrival_ms(*directory))

@@ -84,7 +84,7 @@ impl<'a, R: Rules> Merge<'a, R> {
         let names = state.entries.range(before_mark).chain(state.entries.range(after_mark));
         let names = names
             .map_while(move |((parent, name), id)| (*parent == directory).then_some((&**name, *id)))
-            .filter(|(name, _)| *name != SNAPSHOTS);
+            .filter(|(name, id)| *name != SNAPSHOTS && !state.is_working(name, *id));
 
         let arrival_ms = state.tree_arrival_ms(directory);
         self.add(Stream {
@@ -157,6 +157,7 @@ impl<R: Rules> Namespace<R> {
         let labels = self.labels.range((directory, Arc::from(first), InodeId(0))..);
         labels
             .map_while(move |(parent, label, id)| (*parent == directory).then_some((&**label, *id)))
+            .filter(|(label, id)| !self.is_working(label.trim_end_matches('/'), *id))
     }
 
     pub(super) fn list(&self, bucket: InodeId, page: &Page, with_tags: bool) -> ObjectAnswer {

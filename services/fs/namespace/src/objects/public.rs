@@ -18,9 +18,6 @@ use crate::{InodeId, Namespace, Path, SNAPSHOTS};
 /// The attribute that holds a [`BucketPolicy`].
 pub const POLICY: &str = "s3.policy";
 
-/// The start of the name under which `fs put` and `fs cp` write a file, before 24 hexadecimal digits.
-pub const UNFINISHED_PREFIX: &str = ".put-";
-
 /// The value of the attribute [`ACL`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Acl {
@@ -157,11 +154,6 @@ impl Grants {
             return Some(Ground::Acl);
         }
 
-        // Such a file may be about to get a key that the policy does not cover.
-        if action == Action::Get && is_unfinished(name) {
-            return None;
-        }
-
         // As at Amazon, `private` is no denial to a policy. Some clients send it with every upload.
         let covers = |pattern: &str| match pattern.strip_suffix('*') {
             Some(prefix) => name.starts_with(prefix),
@@ -183,11 +175,6 @@ impl Grants {
         }
         patterns
     }
-}
-
-fn is_unfinished(key: &str) -> bool {
-    let digits = key.rsplit('/').next().and_then(|name| name.strip_prefix(UNFINISHED_PREFIX));
-    digits.is_some_and(|text| text.len() == 24 && text.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
 /// The actions that the ACL of a bucket allows.

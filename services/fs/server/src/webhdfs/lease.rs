@@ -29,30 +29,53 @@ pub(crate) enum Write {
 pub(crate) struct Lease {
     client: Client,
     session: Session,
-    /// The session's incarnation in which `files` were locked.
+    /// The session's incarnation in which `locks` were taken.
     incarnation: Option<u64>,
-    files: Vec<InodeId>,
+    locks: Vec<(InodeId, Lock)>,
+}
+
+/// An upload lock on a whole file, without its session.
+const WHOLE_FILE: Lock = Lock {
+    session: SessionId(0),
+    owner: 0,
+    family: LockFamily::Upload,
+    mode: LockMode::Exclusive,
+    first: 0,
+    last: u64::MAX,
+    pid: 0,
+};
+
+/// The lock on the parent directory that stands for the name of `path`. A new file has no inode to
+/// lock until it is whole.
+fn name_lock(path: &Path) -> Lock {
+    let hash = synod_codec::hash(path.name().unwrap_or_default().as_bytes());
+    Lock { first: hash, last: hash, ..WHOLE_FILE }
 }
 
 impl Lease {
-    /// The lock to ask for.
-    pub(crate) fn lock(&self) -> Lock {
-        self.session.lock(LockFamily::Upload, 0, LockMode::Exclusive)
+    async fn hold(&mut self, subject: Subject, lock: Lock) -> Result<Stat, Error> {
+        let lock = Lock { session: self.session.id(), ..lock };
+        let outcome = self.client.perform(Op::Lock(subject, lock)).await?;
+        let stat = outcome.stats.into_iter().next().ok_or(Refusal::NotFound)?;
+        self.locks.push((stat.status.id, lock));
+        Ok(stat)
     }
 
-    /// Records a file that was made with [`lock`](Self::lock).
-    pub(crate) fn add(&mut self, file: InodeId) {
-        self.files.push(file);
+    /// Locks the name of `path`, and the file that has it, if any. The parent directory must exist.
+    pub(crate) async fn reserve(&mut self, path: &Path) -> Result<(), Error> {
+        self.hold((&path.parent()).into(), name_lock(path)).await?;
+        match self.hold(path.into(), WHOLE_FILE).await {
+            Ok(_) | Err(Error::Refused(Refusal::NotFound)) => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 
     /// Locks a file, and opens it with the length that it has under the lock.
     pub(crate) async fn take(&mut self, path: &Path) -> Result<(File, Stat), Exception> {
-        let outcome = self.client.perform(Op::Lock(path.into(), self.lock())).await?;
-        let stat = outcome.stats.into_iter().next().ok_or(Refusal::NotFound)?;
+        let stat = self.hold(path.into(), WHOLE_FILE).await?;
         if stat.is_read_only {
             return Err(Refusal::ReadOnly.into());
         }
-        self.add(stat.status.id);
         Ok((regular(&self.client, path, &stat)?, stat))
     }
 
@@ -60,8 +83,8 @@ impl Lease {
     pub(crate) async fn keep(&mut self) -> Result<(), Error> {
         let incarnation = Some(self.session.confirm().await?);
         if incarnation != self.incarnation {
-            for file in &self.files {
-                self.client.perform(Op::Lock(Subject::Id(*file), self.lock())).await?;
+            for (inode, lock) in std::mem::take(&mut self.locks) {
+                self.hold(inode.into(), lock).await?;
             }
             self.incarnation = incarnation;
         }
@@ -100,14 +123,21 @@ impl Call {
     async fn begin_lease(&self) -> Result<Lease, Error> {
         let session = Session::begin(&self.client, TIMEOUT).await?;
         let incarnation = session.incarnation();
-        Ok(Lease { client: self.client.clone(), session, incarnation, files: Vec::new() })
+        Ok(Lease { client: self.client.clone(), session, incarnation, locks: Vec::new() })
     }
 
     /// Refuses a second writer in the first of its two steps, before it sends any bytes.
     pub(crate) async fn check_no_writer(&self) -> Result<(), Error> {
-        let (session, family, mode) = (SessionId(0), LockFamily::Upload, LockMode::Exclusive);
-        let lock = Lock { session, owner: 0, family, mode, first: 0, last: u64::MAX, pid: 0 };
-        match self.client.conflict(&self.path, lock).await {
+        self.check_free(&self.path, WHOLE_FILE).await
+    }
+
+    /// Like `check_no_writer`, for a file that another request is creating.
+    pub(crate) async fn check_no_creator(&self) -> Result<(), Error> {
+        self.check_free(&self.path.parent(), name_lock(&self.path)).await
+    }
+
+    async fn check_free(&self, path: &Path, lock: Lock) -> Result<(), Error> {
+        match self.client.conflict(path, lock).await {
             Ok(Some(_)) => Err(InodeError::Locked.into()),
             Ok(None) | Err(Error::Refused(Refusal::NotFound)) => Ok(()),
             Err(error) => Err(error),

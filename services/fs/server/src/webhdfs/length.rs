@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use synod_fs_client::inode::{Op, Stat};
 use synod_fs_client::objects::ACL;
 use synod_fs_client::{Change, Error, File, Path, Status};
-use synod_io::random;
 
 use crate::webhdfs::lease::{Lease, Write};
 use crate::webhdfs::snapshots::check_outside_snapshots;
@@ -84,7 +83,7 @@ impl Call {
             }
             parts.push(Part { path, file, stat });
         }
-        let draft = self.path.parent().join(&format!(".concat-{:016x}", random::u64()))?;
+        let draft = self.draft()?;
         if let Err(exception) = self.replace_target(lease, &draft, &target, &parts).await {
             for change in [Change::Delete { recursive: false }, Change::Purge] {
                 self.client.change(&draft, change).await.ok();
@@ -105,7 +104,7 @@ impl Call {
         sources: &[Part],
     ) -> Result<(), Exception> {
         self.change(Change::Snapshot(draft.clone())).await?;
-        let mut writer = self.client.open(draft).await?.extender();
+        let mut writer = lease.take(draft).await?.0.extender();
         for source in sources {
             let mut reader = source.file.reader(0..u64::MAX);
             while let Some(piece) = reader.next().await? {

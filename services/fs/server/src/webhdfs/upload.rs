@@ -1,14 +1,18 @@
 //! `CREATE` and `APPEND`.
+//!
+//! A new file gets its name only when it is whole: together with its contents if it is short, and
+//! otherwise by the rename of a draft. Until then, readers get the file that it replaces.
 
 use std::time::Duration;
 
 use axum::BoxError;
 use axum::body::{Body, Bytes};
 use futures_util::{StreamExt, stream};
-use synod_fs_client::inode::{InodeError, Kind, Make, Owner};
+use synod_fs_client::inode::{Kind, Make, Owner, Stat, Update};
 use synod_fs_client::staging;
-use synod_fs_client::{Access, Change, Client, Error, File, Layout, Path, Refusal, check_visible};
-use synod_io::random;
+use synod_fs_client::working::UPLOAD_PREFIX;
+use synod_fs_client::{Access, Change, Error, File, Layout, Path, Refusal, check_visible};
+use synod_io::{mode, random};
 use tokio::time::timeout;
 
 use crate::webhdfs::lease::{Lease, Write};
@@ -28,18 +32,19 @@ const CREATE_FLAGS: [&str; 6] =
 pub(crate) struct Creation {
     access: Access,
     layout: Layout,
+    /// Whether the client has chosen the mode in `access`.
+    has_mode: bool,
     /// Whether a file of this name goes to the trash.
     replace: bool,
     make_parents: bool,
 }
 
 impl Creation {
-    fn make(&self, path: &Path) -> Make {
+    fn make(&self, path: &Path, update: Update) -> Make {
         let mut make = Make::new(path, Kind::File);
         make.layout = self.layout;
         make.replace = self.replace;
-        make.update.mode = Some(self.access.mode);
-        make.update.owner = Some(Owner { name: self.access.owner.clone(), id: None });
+        make.update = update;
         make
     }
 }
@@ -55,7 +60,7 @@ impl Call {
                 "createflag APPEND cannot be combined with overwriting",
             ));
         }
-        let old = self.client.find(&self.path).await?;
+        let (old, ()) = tokio::try_join!(self.client.find(&self.path), self.check_no_creator())?;
         match &old {
             Some(old) if old.is_directory() => return Err(Refusal::Exists.into()),
             Some(_) => self.check_no_writer().await?,
@@ -91,7 +96,8 @@ impl Call {
             return Err(Refusal::BadAccess.into());
         }
         let make_parents = self.text("createparent").is_none() || self.flag("createparent")?;
-        Ok(Creation { access, layout, replace, make_parents })
+        let has_mode = self.text("permission").is_some();
+        Ok(Creation { access, layout, has_mode, replace, make_parents })
     }
 
     async fn check_parent(&self) -> Result<(), Exception> {
@@ -124,7 +130,8 @@ impl Call {
         let bytes = Bytes::from(bytes);
 
         if is_whole {
-            match self.client.make_whole(creation.make(&self.path), bytes.clone()).await {
+            let make = creation.make(&self.path, self.final_access(creation).await?);
+            match self.client.make_whole(make, bytes.clone()).await {
                 Ok(()) => return Ok(None),
                 // A refusal changes nothing. The usual way makes the parents, or reports it.
                 Err(Error::Inode(_) | Error::Refused(_)) => {}
@@ -136,43 +143,80 @@ impl Call {
         )))
     }
 
+    /// The owner and mode of the new file. New contents must not open a file to other users, or lock
+    /// out its owner.
+    async fn final_access(&self, creation: &Creation) -> Result<Update, Error> {
+        let Creation { access, has_mode, replace, .. } = creation;
+        let mut update = Update::default();
+        update.mode = Some(access.mode);
+        update.owner = Some(Owner { name: access.owner.clone(), id: None });
+        if !replace {
+            return Ok(update);
+        }
+
+        match self.client.stat(&self.path).await {
+            Ok(Stat { kind: Kind::File, status, uid, gid, .. }) => {
+                let old = &status.access;
+                let asked = if *has_mode { access.mode } else { old.mode };
+                update.mode = Some(mode::of_merged(asked.into(), old.mode.into()) as u16);
+                update.owner = Some(Owner { name: old.owner.clone(), id: uid });
+                update.group = Some(Owner { name: old.group.clone(), id: gid });
+            }
+            Ok(_) | Err(Error::Refused(Refusal::NotFound)) => {}
+            Err(error) => return Err(error),
+        }
+        Ok(update)
+    }
+
+    /// A new name for a draft of the file. The leader deletes such a file soon unless it is locked.
+    pub(crate) fn draft(&self) -> Result<Path, Refusal> {
+        self.path.parent().join(&format!("{UPLOAD_PREFIX}{:016x}", random::u64()))
+    }
+
     pub(crate) async fn upload_new(
         &self,
         lease: &mut Lease,
         creation: Creation,
         body: Body,
     ) -> Result<(), Exception> {
-        let Self { client, path, .. } = self;
-        let has_replaced = creation.replace && client.find(path).await?.is_some();
-        let file = self.make(lease, creation).await?;
-        let Err(error) = write(lease, body, &file).await else {
-            return Ok(file.check_not_deleted().await?);
-        };
-        // After a conflict the file holds another client's acknowledged bytes.
-        let is_removed =
-            !is_conflict(&error) && roll_back(client, path, &file, has_replaced).await.is_ok();
-        Err(match is_removed {
-            true => Exception::io(format!("the upload failed, and was undone: {error}")),
-            false => incomplete(&error),
-        })
-    }
-
-    /// Makes the file and locks it in one step.
-    async fn make(&self, lease: &mut Lease, creation: Creation) -> Result<File, Exception> {
-        let mut make = creation.make(&self.path);
-        let Creation { access, make_parents, .. } = creation;
-        make.lock = Some(lease.lock());
-        let stat = match self.client.make(make.clone()).await {
-            Err(Error::Refused(Refusal::NotFound)) if make_parents => {
-                let parents = Change::MakeDirectory(Access::new(&access.owner, 0o755));
+        match lease.reserve(&self.path).await {
+            Err(Error::Refused(Refusal::NotFound)) if creation.make_parents => {
+                let parents = Change::MakeDirectory(Access::new(&creation.access.owner, 0o755));
                 self.client.change(&self.path.parent(), parents).await?;
-                self.client.make(make).await?
+                lease.reserve(&self.path).await?;
             }
             Err(Error::Refused(Refusal::NotFound)) => return Err(Exception::no_parent()),
-            stat => stat?,
-        };
-        lease.add(stat.status.id);
-        Ok(self.client.file(&self.path, &stat)?)
+            reserved => reserved?,
+        }
+
+        let draft = self.draft()?;
+        let uploaded = self.upload_through(&draft, lease, &creation, body).await;
+        if uploaded.is_err() {
+            // After a failure here, the leader deletes the draft.
+            self.client.change(&draft, Change::Delete { recursive: false }).await.ok();
+        }
+        uploaded
+    }
+
+    async fn upload_through(
+        &self,
+        draft: &Path,
+        lease: &mut Lease,
+        creation: &Creation,
+        body: Body,
+    ) -> Result<(), Exception> {
+        let mut closed = Update::default();
+        closed.mode = Some(0o600);
+        self.client.make(creation.make(draft, closed)).await?;
+        let (file, _) = lease.take(draft).await?;
+        write(lease, body, &file).await.map_err(|error| {
+            Exception::io(format!("the upload failed, and the file was not changed: {error}"))
+        })?;
+
+        // The old file is examined only now, because its mode may have changed during the upload.
+        self.client.update(draft, self.final_access(creation).await?).await?;
+        let rename = Change::Rename { to: self.path.clone(), replace: creation.replace };
+        Ok(self.client.change(draft, rename).await?)
     }
 
     pub(crate) async fn append(&self, body: Body) -> Reply {
@@ -188,7 +232,9 @@ impl Call {
 
     pub(crate) async fn upload_more(&self, lease: &mut Lease, body: Body) -> Result<(), Exception> {
         let (file, _) = lease.take(&self.path).await?;
-        write(lease, body, &file).await.map_err(|error| incomplete(&error))?;
+        // This exception invites no retry, since a part may have been written.
+        let incomplete = |error| Exception::io(format!("the upload is incomplete: {error}"));
+        write(lease, body, &file).await.map_err(incomplete)?;
         Ok(file.check_not_deleted().await?)
     }
 }
@@ -203,33 +249,4 @@ async fn write(lease: &mut Lease, body: Body, file: &File) -> Result<(), BoxErro
     }
     lease.keep().await?;
     Ok(writer.finish().await?)
-}
-
-fn is_conflict(error: &BoxError) -> bool {
-    match error.downcast_ref() {
-        Some(Error::Partial(_, cause)) => **cause == Error::Conflict,
-        cause => matches!(cause, Some(Error::Conflict | Error::Inode(InodeError::Locked))),
-    }
-}
-
-/// This exception invites no retry, since a part may have been written.
-fn incomplete(error: &BoxError) -> Exception {
-    Exception::io(format!("the upload is incomplete: {error}"))
-}
-
-/// Moves the file of a failed upload to the trash, and brings back the file that it replaced.
-async fn roll_back(
-    client: &Client,
-    path: &Path,
-    file: &File,
-    has_replaced: bool,
-) -> Result<(), Error> {
-    if !file.is(&client.status(path).await?) {
-        return Err(Error::Deleted);
-    }
-    // Under its own name it would be the file that `Undelete` brings back.
-    let aside = path.parent().join(&format!(".failed-upload-{:016x}", random::u64()))?;
-    client.change(path, Change::Rename { to: aside.clone(), replace: false }).await?;
-    client.change(&aside, Change::Delete { recursive: false }).await?;
-    if has_replaced { client.change(path, Change::Undelete).await } else { Ok(()) }
 }

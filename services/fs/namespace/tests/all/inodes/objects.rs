@@ -2,6 +2,7 @@
 
 mod facts;
 mod staging;
+mod working;
 
 use std::collections::BTreeSet;
 
