@@ -16,6 +16,7 @@ use synod_io::sync::lock;
 
 use crate::links::Pending;
 use crate::pins::Pins;
+use crate::session::Binding;
 use crate::staging::Staging;
 use crate::wire::{DiskSpace, Request, within};
 use crate::{
@@ -54,7 +55,7 @@ impl Default for Options {
 
 /// A client of one file system. Clones share its connections, and any number of tasks may use it at once.
 #[derive(Clone)]
-pub struct Client(Arc<Shared>);
+pub struct Client(Arc<Shared>, Option<Binding>);
 
 struct Shared {
     options: Options,
@@ -89,14 +90,40 @@ impl Client {
     pub fn new(addresses: impl IntoIterator<Item = impl Into<String>>, options: Options) -> Self {
         let addresses = addresses.into_iter().map(Into::into).collect();
         let links = Links::new(addresses, options.cluster, options.near);
-        Self(Arc::new(Shared {
-            options,
-            links,
-            sessions: Mutex::default(),
-            pins: Pins::default(),
-            staging: Staging::default(),
-            staleness: Mutex::new(Some(Duration::ZERO)),
-        }))
+        Self(
+            Arc::new(Shared {
+                options,
+                links,
+                sessions: Mutex::default(),
+                pins: Pins::default(),
+                staging: Staging::default(),
+                staleness: Mutex::new(Some(Duration::ZERO)),
+            }),
+            None,
+        )
+    }
+
+    /// A clone whose commands belong to the session of `binding`.
+    pub(crate) fn bound(&self, binding: Option<Binding>) -> Self {
+        Self(self.0.clone(), binding)
+    }
+
+    /// Sends a command to the master, in this client's session if it has one.
+    pub(crate) async fn command(
+        &self,
+        request: &Request,
+        time: Duration,
+    ) -> Result<Response, Error> {
+        match &self.1 {
+            Some(binding) => binding.command(request, time).await,
+            None => self.links().master(request, time).await,
+        }
+    }
+
+    /// Fails if this client is bound to locks that are lost. Waits while they are in doubt.
+    pub(crate) async fn check_fence(&self) -> Result<(), Error> {
+        let Some(binding) = &self.1 else { return Ok(()) };
+        binding.session().await.map(drop)
     }
 
     /// The status of the file or directory at `path`.
@@ -243,7 +270,7 @@ impl Client {
     async fn propose(&self, path: &Path, change: Change) -> Result<InodeId, Error> {
         let id = self.begin_request();
         let request = Request::Command(Command::Change(id, path.clone(), change));
-        let response: Response = self.links().master(&request, self.timeout()).await?;
+        let response = self.command(&request, self.timeout()).await?;
         self.end_request(id);
         match response? {
             Done::Changed(inode) => Ok(inode),

@@ -32,9 +32,6 @@ pub struct File {
     /// Whether the next write may be the file's first. See [`packing`](Self::packing).
     pub(crate) may_pack: Arc<AtomicBool>,
     pub(crate) lease: Arc<Mutex<LeaseCache>>,
-    /// Returns whether writes may still be sent, or `None` while they must wait. See
-    /// [`Session::fence`](crate::Session::fence).
-    pub(crate) fence: Option<Arc<dyn Fn() -> Option<bool> + Send + Sync>>,
     /// Keeps the contents: see [`pinned`](Self::pinned).
     pub(crate) pin: Option<Pin>,
     /// Whether the file is known to be part of a snapshot.
@@ -64,7 +61,6 @@ impl File {
             has_records,
             may_pack: Arc::default(),
             lease: Arc::default(),
-            fence: None,
             pin: None,
             is_read_only: false,
             is_unmixed: false,

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use synod_fs_namespace::chunks::RequestId;
 use synod_fs_namespace::inode::{
     Delegation, InodeAnswer, InodeError, InodeQuery, Kind, Lock, Make, Name, Op, Opened, Outcome,
     Owner, ReservationId, SessionId, Stat, Subject, Update,
@@ -157,12 +158,18 @@ impl Client {
         // Every attempt carries the same id, so the master applies the operation once.
         let id = self.begin_request();
         let request = Request::Command(Command::Inode(id, reservation, op));
-        let response: Response = self.links().master(&request, self.timeout()).await?;
+        self.outcome(id, self.command(&request, self.timeout()).await?)
+    }
 
+    /// Ends the request for an operation, which the master has answered with `response`.
+    pub(crate) fn outcome(&self, id: RequestId, response: Response) -> Result<Outcome, Error> {
         // Only an answered request frees its session. Any other may still take effect.
         self.end_request(id);
-        let Done::Inode(outcome) = response? else { return Err(Error::unexpected()) };
-        Ok(*outcome?)
+        match response? {
+            Done::Inode(outcome) => Ok(*outcome?),
+            Done::SessionEnded => Err(InodeError::SessionEnded.into()),
+            _ => Err(Error::unexpected()),
+        }
     }
 
     /// Opens the file that `stat` describes, without a request. A user who has rights to a part of

@@ -55,7 +55,7 @@ pub use read::{Reader, Records};
 pub use session::Session;
 pub use synod_engine::NodeId;
 pub use synod_fs_core::Error;
-pub use synod_fs_core::client::locks;
+pub use synod_fs_core::client::{fence, locks};
 pub use synod_fs_namespace::chunks::{Chunk, Fault};
 pub use synod_fs_namespace::{
     Access, Affected, Attribute, Change, Deleted, Error as Refusal, Health, InodeId, Layout, Path,

@@ -18,6 +18,7 @@ use synod_fs_core::client::master::{Failure, MasterCall, Masters};
 use synod_fs_core::client::{Peers, host_of};
 use synod_fs_namespace::chunks::{Chunk, Fault};
 use synod_fs_namespace::disks::is_disk;
+use synod_fs_namespace::inode::SessionId;
 use synod_fs_namespace::{Answer, Path, Query, Server};
 use synod_io::sync::lock;
 use synod_net::http::{self, Timeouts};
@@ -129,6 +130,16 @@ impl Links {
         request: &Request,
         time: Duration,
     ) -> Result<T, Error> {
+        self.master_in(None, request, time).await
+    }
+
+    /// Like `master`, for a command of this `session`.
+    pub(crate) async fn master_in<T: DeserializeOwned>(
+        &self,
+        session: Option<SessionId>,
+        request: &Request,
+        time: Duration,
+    ) -> Result<T, Error> {
         let deadline = self.now() + time;
         let mut call = MasterCall::new(matches!(request, Request::Command(_)), deadline);
         let mut hang_ups = 0;
@@ -140,7 +151,7 @@ impl Links {
             let probed = if hang_ups > 0 { self.probe(&address, deadline).await } else { Ok(()) };
             let attempt = async {
                 probed?;
-                self.ask::<T>(&address, request, deadline, &mut hang_ups).await
+                self.ask::<T>(&address, session, request, deadline, &mut hang_ups).await
             };
             let failure = match attempt.await {
                 Ok(answer) => return Ok(answer),
@@ -170,7 +181,7 @@ impl Links {
             let request = Request::Query(Query::Servers);
             let mut hang_ups = 0;
             let reply: Result<Result<Answer, Refusal>, Declined> =
-                self.ask(address, &request, deadline, &mut hang_ups).await;
+                self.ask(address, None, &request, deadline, &mut hang_ups).await;
             match reply {
                 // A denial is an answer too. The user may have the permission for the request.
                 Err(Declined::Refused(why)) if Denial::decode(&why).is_some() => Ok(()),
@@ -192,6 +203,7 @@ impl Links {
     async fn ask<T: DeserializeOwned>(
         &self,
         address: &str,
+        session: Option<SessionId>,
         request: &Request,
         deadline: synod_engine::Instant,
         hang_ups: &mut u32,
@@ -202,7 +214,7 @@ impl Links {
             dialled.map_err(|error| Declined::Refused(error.to_string()))?;
 
         // After any error of the connection except a denial, the request may have taken effect.
-        let reply = within(capped(MASTER_TIMEOUT), connection.call(request)).await;
+        let reply = within(capped(MASTER_TIMEOUT), connection.call_in(session, request)).await;
         let reply = reply.map_err(|error| match error.kind() {
             io::ErrorKind::PermissionDenied => Declined::Refused(error.to_string()),
             io::ErrorKind::TimedOut => Declined::Unknown,

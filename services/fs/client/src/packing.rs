@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use bytes::Bytes;
 use synod_fs_namespace::chunks::RequestId;
 use synod_fs_namespace::inode::{MAX_CONTENTS_BYTES, Op, Update};
-use synod_fs_namespace::{Command, Done, Response};
+use synod_fs_namespace::{Command, Done};
 
 use crate::wire::Request;
 use crate::{Error, File};
@@ -28,9 +28,7 @@ impl File {
 
     /// Gives an empty file its `contents`. Returns `false` if they must be written as usual.
     pub(crate) async fn pack(&self, contents: &Bytes) -> Result<bool, Error> {
-        // A command cannot be fenced.
-        let is_suitable = contents.len() <= MAX_CONTENTS_BYTES && self.fence.is_none();
-        if !is_suitable || !self.may_pack.swap(false, Relaxed) {
+        if contents.len() > MAX_CONTENTS_BYTES || !self.may_pack.swap(false, Relaxed) {
             return Ok(false);
         }
 
@@ -56,8 +54,7 @@ impl File {
         let op = Op::Update(self.id.into(), update.into());
         let request = Request::Command(Command::Inode(id, None, op));
 
-        let client = &self.client;
-        let response: Response = client.links().master(&request, client.timeout()).await?;
+        let response = self.client.command(&request, self.client.timeout()).await?;
         let Done::Inode(outcome) = response? else { return Err(Error::unexpected()) };
         Ok(outcome.is_ok())
     }

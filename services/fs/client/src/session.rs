@@ -6,17 +6,22 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use synod_fs_namespace::InodeId;
-use synod_fs_namespace::inode::{Lock, LockFamily, LockMode, Op, Renewal, SessionId};
+use synod_fs_namespace::inode::{
+    InodeError, Lock, LockFamily, LockMode, Op, Outcome, Renewal, SessionId,
+};
+use synod_fs_namespace::{Command, Done, InodeId, Response};
 use synod_io::sync::lock;
 use synod_io::{clock, random};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use crate::{Client, Error};
+use crate::wire::Request;
+use crate::{Client, Error, File};
 
 /// The longest pause between renewals. Deleted files are freed once every session has renewed twice.
 const MAX_PAUSE: Duration = Duration::from_secs(2);
+/// Interval between the checks of a session that is in doubt.
+const FENCE_PAUSE: Duration = Duration::from_millis(50);
 
 type OpenFiles = Box<dyn Fn() -> BTreeSet<InodeId> + Send + Sync>;
 
@@ -35,6 +40,44 @@ struct Shared {
     state: Mutex<State>,
     /// Held during a renewal, so that lists of open files arrive in order.
     renewing: tokio::sync::Mutex<()>,
+}
+
+/// Makes a client's changes part of a session, so that the master refuses them after its end.
+#[derive(Clone)]
+pub(crate) struct Binding {
+    shared: Arc<Shared>,
+    /// The incarnation whose locks the changes rely on. Without one, any incarnation will do.
+    held: Option<SessionId>,
+}
+
+impl Binding {
+    /// The incarnation to which the next change belongs.
+    pub(crate) async fn session(&self) -> Result<SessionId, Error> {
+        let Some(held) = self.held else { return Ok(lock(&self.shared.state).id) };
+        loop {
+            match self.shared.holds(held.0) {
+                Some(true) => return Ok(held),
+                Some(false) => return Err(InodeError::SessionEnded.into()),
+                None => sleep(FENCE_PAUSE).await,
+            }
+        }
+    }
+
+    pub(crate) async fn command(
+        &self,
+        request: &Request,
+        time: Duration,
+    ) -> Result<Response, Error> {
+        let links = self.shared.client.links();
+        loop {
+            let response = links.master_in(Some(self.session().await?), request, time).await?;
+            if response != Ok(Done::SessionEnded) {
+                return Ok(response);
+            }
+            // The refusal may concern an incarnation that had not begun yet, so a renewal decides.
+            Box::pin(self.shared.renew()).await?;
+        }
+    }
 }
 
 /// One incarnation of the session.
@@ -83,7 +126,7 @@ impl Session {
         timeout: Duration,
         open_files: Option<OpenFiles>,
     ) -> Result<Self, Error> {
-        let (client, state) = (client.clone(), Mutex::new(State::new()));
+        let (client, state) = (client.bound(None), Mutex::new(State::new()));
         let (outlasts_outages, renewing) = Default::default();
         let shared =
             Arc::new(Shared { client, timeout, open_files, outlasts_outages, state, renewing });
@@ -143,11 +186,18 @@ impl Session {
         lock(&self.shared.state).certain_id(clock::now_ms())
     }
 
-    /// A copy of `file` that stops sending and retrying writes once this `incarnation` is over.
+    /// A client whose changes belong to this session. If they rely on the locks that are `held` by one
+    /// incarnation, they fail once that is over. Otherwise they go on in the next incarnation.
     #[must_use]
-    pub fn fence(&self, file: &crate::File, incarnation: u64) -> crate::File {
-        let (shared, mut file) = (self.shared.clone(), file.clone());
-        file.fence = Some(Arc::new(move || shared.holds(incarnation)));
+    pub fn client(&self, held: Option<SessionId>) -> Client {
+        self.shared.client.bound(Some(Binding { shared: self.shared.clone(), held }))
+    }
+
+    /// A copy of `file` that is written by such a [client](Self::client).
+    #[must_use]
+    pub fn fence(&self, file: &File, held: Option<SessionId>) -> File {
+        let mut file = file.clone();
+        file.client = self.client(held);
         file
     }
 
@@ -211,8 +261,9 @@ impl Shared {
     /// Whether the locks of this incarnation hold. `None` until the master has answered that.
     fn holds(&self, incarnation: u64) -> Option<bool> {
         let state = lock(&self.state);
-        let holds = state.incarnation() == Some(incarnation);
-        let may_return = state.id.0 == incarnation && self.outlasts_outages.load(Relaxed);
+        let holds = state.certain_id(clock::now_ms()) == Some(SessionId(incarnation));
+        let may_return = state.id.0 == incarnation
+            && (state.incarnation().is_some() || self.outlasts_outages.load(Relaxed));
         (holds || !may_return).then_some(holds)
     }
 
@@ -225,20 +276,29 @@ impl Shared {
         Ok(())
     }
 
+    /// An incarnation that `has_begun` is renewed only while it lasts. A late renewal would otherwise
+    /// begin it again, and let its late changes in.
+    async fn request(&self, renewal: Renewal, has_begun: bool) -> Result<Outcome, Error> {
+        let (client, id) = (&self.client, self.client.begin_request());
+        let session = has_begun.then_some(renewal.session);
+        let request = Request::Command(Command::Inode(id, None, Op::Renew(renewal)));
+        client.outcome(id, client.links().master_in(session, &request, client.timeout()).await?)
+    }
+
     /// Sends one renewal. Returns whether the session is valid afterwards.
     async fn send(&self) -> Result<bool, Error> {
         let sent_at = Instant::now();
         let sent_wall_ms = clock::now_ms();
         let expires = !self.outlasts_outages.load(Relaxed);
-        let (session, seen, listed) = {
+        let (session, has_begun, seen, listed) = {
             let mut state = lock(&self.state);
             // The master may have ended the session. Its id is not used again, so that no lock
             // remains that the client believes to be lost. A failed renewal may have restarted it.
-            if (expires || state.has_failed) && state.until.is_some_and(|until| sent_at >= until) {
+            if (expires || state.has_failed) && state.until.is_none_or(|until| sent_at >= until) {
                 *state = State { has_failed: state.has_failed, ..State::new() };
             }
             // After a failure it is unknown which list the master has.
-            (state.id, state.seen, state.listed.take())
+            (state.id, state.until.is_some(), state.seen, state.listed.take())
         };
         let open = self.open_files.as_ref().map(|open_files| open_files());
         let renewal = Renewal {
@@ -247,8 +307,12 @@ impl Shared {
             open: open.clone().filter(|open| Some(open) != listed.as_ref()),
             seen: if open.is_some() { seen } else { u64::MAX },
         };
-        let outcome = self.client.perform(Op::Renew(renewal)).await;
+        let outcome = self.request(renewal, has_begun).await;
         let mut state = lock(&self.state);
+        if outcome == Err(InodeError::SessionEnded.into()) {
+            *state = State::new();
+            return Ok(false);
+        }
         state.has_failed = outcome.is_err();
         let (outcome, now) = (outcome?, Instant::now());
         let has_ended =

@@ -209,7 +209,7 @@ impl Client {
         let id = self.begin_request();
         let op = Op::Stage(StageRequest { staged, next, avoid }.into());
         let request = Request::Command(Command::Inode(id, reservation, op));
-        let response = self.links().master(&request, self.timeout()).await;
+        let response = self.command(&request, self.timeout()).await;
 
         match response {
             Ok(_) => self.end_request(id),

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use synod_codec::{check_density, decode, encode, hash};
 use synod_engine::{FoundingId, NodeId};
 use synod_fs_namespace::chunks::{Fault, Handle, Lease, Mutation, Stamp, Write};
+use synod_fs_namespace::inode::SessionId;
 use synod_fs_namespace::{Command, Path, Query};
 use synod_net::http::{self, StatusCode, Timeouts};
 use synod_net::{Framed, Outcome};
@@ -26,6 +27,8 @@ use tokio::time::timeout;
 pub const ROUTE: &str = "/fs/connect";
 /// The protocol's name and version.
 pub const PROTOCOL: &str = "synod-fs/1";
+/// The header by which a node says that it reads [`Request::InSession`]. Nodes of 0.1.6 do not.
+pub const SESSIONS_HEADER: &str = "synod-fs-sessions";
 /// Idle time after which a node closes a connection.
 pub const IDLE: Duration = Duration::from_secs(30);
 /// Timeout for a chunk server to serve a read or receive a push. Callers further up a chain allow
@@ -80,6 +83,8 @@ pub enum Request {
     DiskSpace,
     /// `Result<Verdict, Declined>`. A storage node sends this to a member.
     Authorize(Box<Inquiry>),
+    /// No reply. The command that follows on this connection belongs to this session.
+    InSession(SessionId),
 }
 
 /// A storage node's question whether one of its callers may do something.
@@ -208,11 +213,15 @@ pub enum Declined {
 }
 
 /// Either end of a connection. After an error, or a cancelled call, drop it.
-pub struct Connection(Framed<Stream>);
+pub struct Connection {
+    framed: Framed<Stream>,
+    /// Whether the other end has sent [`SESSIONS_HEADER`].
+    knows_sessions: bool,
+}
 
 impl From<Framed<Stream>> for Connection {
     fn from(upgraded: Framed<Stream>) -> Self {
-        Self(upgraded)
+        Self { framed: upgraded, knows_sessions: false }
     }
 }
 
@@ -220,7 +229,7 @@ impl Connection {
     /// Takes over a stream that has been upgraded.
     #[must_use]
     pub fn new(stream: Stream) -> Self {
-        Self(Framed::new(stream))
+        Framed::new(stream).into()
     }
 
     pub(crate) async fn open(
@@ -237,7 +246,9 @@ impl Connection {
             | StatusCode::BAD_REQUEST
             | StatusCode::UNAUTHORIZED
             | StatusCode::FORBIDDEN => {
-                let mut connection = Self(response.upgrade().await.map_err(without_address)?);
+                let knows_sessions = response.headers().contains_key(SESSIONS_HEADER);
+                let framed = response.upgrade().await.map_err(without_address)?;
+                let mut connection = Self { framed, knows_sessions };
                 return connection.receive().await.map(|hello| (connection, hello, founding));
             }
             StatusCode::NOT_FOUND => "it hosts no file system; `synod up fs` starts one",
@@ -258,12 +269,12 @@ impl Connection {
     /// Whether the peer has neither closed the connection nor sent unexpected data, as far as is
     /// known.
     pub(crate) fn is_usable(&mut self) -> bool {
-        self.0.is_idle()
+        self.framed.is_idle()
     }
 
     /// The IP address of this end, and whether the other end has the same.
     pub fn local_ip(&self) -> io::Result<(IpAddr, bool)> {
-        let socket = self.0.stream().socket();
+        let socket = self.framed.stream().socket();
         let local = socket.local_addr()?.ip();
         Ok((local, socket.peer_addr()?.ip() == local))
     }
@@ -277,6 +288,20 @@ impl Connection {
     /// Sends a request and receives its reply.
     pub async fn call<T: DeserializeOwned>(&mut self, request: &Request) -> io::Result<T> {
         self.send(request).await?;
+        self.receive().await
+    }
+
+    /// Like `call`, for a command of this `session`. A cluster with an older node fences no session.
+    pub(crate) async fn call_in<T: DeserializeOwned>(
+        &mut self,
+        session: Option<SessionId>,
+        request: &Request,
+    ) -> io::Result<T> {
+        let Some(session) = session.filter(|_| self.knows_sessions) else {
+            return self.call(request).await;
+        };
+        let frames = [&Request::InSession(session), request].map(Self::frame);
+        self.send_bytes(&frames.concat()).await?;
         self.receive().await
     }
 
@@ -297,7 +322,7 @@ impl Connection {
 
     /// Receives a message.
     pub async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
-        let (is_denial, body) = self.0.receive(parse).await?;
+        let (is_denial, body) = self.framed.receive(parse).await?;
         if is_denial {
             let why: String = decode(&body).map_err(io::Error::other)?;
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
@@ -308,13 +333,13 @@ impl Connection {
     /// Waits for the start of the next message, and returns an upper bound on its size.
     pub async fn next_bytes(&mut self) -> io::Result<usize> {
         let peek = |buffer: &mut BytesMut| io::Result::Ok(buffer.first_chunk::<4>().copied());
-        let length = u32::from_le_bytes(self.0.receive(peek).await?);
+        let length = u32::from_le_bytes(self.framed.receive(peek).await?);
         Ok(MAX_MESSAGE_BYTES.min(length as usize))
     }
 
     /// Receives a request, unless it would take much more memory than any request of a user.
     pub async fn receive_from_user(&mut self) -> io::Result<Request> {
-        let (_, body) = self.0.receive(parse).await?;
+        let (_, body) = self.framed.receive(parse).await?;
         // These are the variant indexes of `Request::Command` and `Command::Inode`.
         let max_bytes =
             if body.starts_with(&[0, 5]) { MAX_DENSE_INODE_BYTES } else { MAX_DENSE_BYTES };
@@ -324,7 +349,7 @@ impl Connection {
 
     /// Sends bulk bytes.
     pub async fn send_bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.0.send(bytes).await
+        self.framed.send(bytes).await
     }
 
     /// Fills `bytes` up to `length`, and checks them.
@@ -346,7 +371,7 @@ impl Connection {
     /// Appends the next bytes that arrive to `bytes`, up to a total of `length`.
     async fn receive_some(&mut self, bytes: &mut Vec<u8>, length: usize) -> io::Result<()> {
         let missing = length - bytes.len();
-        self.0.receive_raw(bytes, missing).await
+        self.framed.receive_raw(bytes, missing).await
     }
 
     /// Receives the next bytes that arrive into the front of `room`, and returns their number.
@@ -357,9 +382,9 @@ impl Connection {
             buffer.copy_to_slice(&mut room[..count]);
             io::Result::Ok(Some(count))
         };
-        let mut count = self.0.receive(take_buffered).await?;
+        let mut count = self.framed.receive(take_buffered).await?;
         if count == 0 {
-            count = self.0.stream_mut().read(room).await?;
+            count = self.framed.stream_mut().read(room).await?;
         }
         if count == 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(count) }
     }

@@ -15,7 +15,6 @@ use synod_engine::{Instant, NodeId};
 use synod_fs_core::Sizes;
 use synod_fs_core::client::write::{Input, Piece, PieceWrite, Step};
 use synod_fs_namespace::chunks::{Lease, MAX_PIECE_BYTES, Position, RequestId, Write, WriteError};
-use synod_fs_namespace::inode::InodeError;
 use synod_fs_namespace::{Command, Target};
 use synod_io::random;
 use synod_io::sync::lock;
@@ -24,9 +23,6 @@ use tokio::time::sleep;
 
 use crate::wire::{Push, Request, TIMEOUT, fault, within};
 use crate::{Error, File, Links};
-
-/// Interval between the checks of a session that is in doubt.
-const FENCE_PAUSE: Duration = Duration::from_millis(50);
 
 /// Writes a stream of bytes. They are durable once [`finish`](Self::finish) has returned.
 ///
@@ -222,18 +218,18 @@ impl PendingWrite {
     /// Performs a step, and returns the next.
     async fn perform(&mut self, step: Step) -> Step {
         let input = match step {
-            Step::Submit(..) if !self.passes_fence().await => {
-                return Step::Done(Err(InodeError::SessionEnded.into()));
-            }
             Step::Lease(request) => {
                 let request = self.within_file(Request::Command(Command::Lease(request)));
-                Input::Leased(self.file.client.links().master(&request, self.time_left()).await)
+                Input::Leased(self.file.client.command(&request, self.time_left()).await)
             }
             Step::Push(first, onward, bytes) => {
                 let links = self.file.client.links();
                 Input::Pushed(push(links, first, onward, bytes, self.time_left()).await)
             }
-            Step::Submit(lease, write) => Input::Submitted(self.submit(lease, write).await),
+            Step::Submit(lease, write) => match self.file.client.check_fence().await {
+                Ok(()) => Input::Submitted(self.submit(lease, write).await),
+                Err(error) => return Step::Done(Err(error)),
+            },
             Step::Pause(pause) => {
                 sleep(pause).await;
                 Input::Ready
@@ -241,15 +237,6 @@ impl PendingWrite {
             Step::Done(_) => return step,
         };
         self.step(input)
-    }
-
-    async fn passes_fence(&self) -> bool {
-        loop {
-            match self.file.fence.as_ref().map_or(Some(true), |holds| holds()) {
-                Some(holds) => return holds,
-                None => sleep(FENCE_PAUSE).await,
-            }
-        }
     }
 
     async fn submit(&self, lease: Lease, write: Write) -> Result<u32, WriteError> {

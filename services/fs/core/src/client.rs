@@ -1,6 +1,7 @@
 //! The client's decisions. A chunk server is also a client of the master and of other servers.
 
 mod backoff;
+pub mod fence;
 pub mod holders;
 pub mod locks;
 pub mod master;

@@ -63,7 +63,7 @@ impl Mount {
         let started_at = Instant::now();
         loop {
             let lock = self.session.lock(LockFamily::Upload, 0, mode);
-            match self.perform(Op::Lock(node.id.into(), lock)).await {
+            match self.perform(None, Op::Lock(node.id.into(), lock)).await {
                 Err(Errno::EAGAIN) if started_at.elapsed() < LOCK_TIMEOUT => {
                     sleep(LOCK_PAUSE).await;
                 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use fuser::{Errno, FileAttr, FileType, INodeNo, TimeOrNow};
-use synod_fs_client::inode::{Kind, Op, Stat, Time, Update};
+use synod_fs_client::inode::{Kind, Op, SessionId, Stat, Time, Update};
 
 use crate::errno::{Result, errno, is_refusal};
 use crate::files::Handle;
@@ -171,6 +171,7 @@ impl Mount {
         &self,
         node: &Arc<Node>,
         handle: Option<Handle>,
+        held: Option<SessionId>,
         mut update: Update,
         drops_set_id: bool,
     ) -> Result<()> {
@@ -192,8 +193,9 @@ impl Mount {
             // Other clients must lose their access now, before they can see the buffered bytes.
             let is_urgent = data.unsent.is_none() && restricts(&update, &node.view().stat);
             if is_urgent {
-                self.perform(Op::Update(node.id.into(), update.clone().into())).await?;
+                self.perform(held, Op::Update(node.id.into(), update.clone().into())).await?;
             }
+            data.held = data.held.or(held);
             buffer(&mut data, &mut node.view().stat, update);
             return Ok(());
         }
@@ -204,7 +206,7 @@ impl Mount {
         if update.size.is_some() {
             data.drop_caches();
         }
-        let outcome = self.perform(Op::Update(node.id.into(), update.into())).await;
+        let outcome = self.perform(held, Op::Update(node.id.into(), update.into())).await;
         outcome.map(drop).inspect_err(|_| node.view().invalidate())
     }
 
@@ -219,14 +221,15 @@ impl Mount {
     pub(crate) async fn set_extended_attribute(
         &self,
         node: &Node,
+        held: Option<SessionId>,
         name: String,
         value: Option<Bytes>,
         exists: Option<bool>,
     ) -> Result<()> {
         self.confirm_unopened(node).await?;
         self.settle(node).await?;
-        match self.perform(Op::SetAttribute { subject: node.id.into(), name, value, exists }).await
-        {
+        let set = Op::SetAttribute { subject: node.id.into(), name, value, exists };
+        match self.perform(held, set).await {
             Err(Errno::EFBIG) => Err(Errno::ENOSPC),
             outcome => outcome.map(drop),
         }

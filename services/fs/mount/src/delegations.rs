@@ -80,7 +80,7 @@ impl Mount {
                 }
             };
 
-            let result = self.try_perform(op.clone()).await?;
+            let result = self.try_perform(None, op.clone(), None).await?;
             if let Op::Delegate(..) = op {
                 *lock(&self.delegations.used_at) = Some(Instant::now());
                 self.delegations.requested.notify_one();
@@ -109,7 +109,7 @@ impl Mount {
 
     async fn give_back(&self, table: &mut Table) -> Result<()> {
         let Some(op) = table.locks.give_back() else { return Ok(()) };
-        let result = self.try_perform(op.clone()).await?;
+        let result = self.try_perform(None, op.clone(), None).await?;
         table.locks.answered(&op, result).unwrap_or(Ok(())).map_err(errno)
     }
 

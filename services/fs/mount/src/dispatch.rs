@@ -2,20 +2,23 @@
 
 use std::ffi::OsStr;
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::pin::pin;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use fuser::{
-    Errno, FileType, FopenFlags, Generation, INodeNo, ReplyAttr, ReplyCreate, ReplyEmpty,
-    ReplyEntry, ReplyLock, ReplyWrite, ReplyXattr, Request,
+    Errno, FileAttr, FileType, FopenFlags, Generation, INodeNo, OpenAccMode, OpenFlags, ReplyAttr,
+    ReplyCreate, ReplyEmpty, ReplyEntry, ReplyLock, ReplyOpen, ReplyWrite, ReplyXattr, Request,
 };
 use futures_util::FutureExt;
 use synod_fs_client::inode::{Lock, LockFamily, LockMode};
 use synod_io::sync::lock;
 use tokio::sync::Notify;
+use tokio::time::timeout;
 
 use crate::attributes::attribute_name;
+use crate::callers::is_killed;
 use crate::errno::Result;
 use crate::files::Handle;
 use crate::locks::END;
@@ -23,6 +26,9 @@ use crate::mount::Mount;
 use crate::node::Node;
 use crate::tree::{Entry, New};
 use crate::writes::Write;
+
+/// Interval between the checks whether the caller of a request that waits has been killed.
+const KILL_CHECK: Duration = Duration::from_millis(250);
 
 /// The state of a mount, which exists once the cluster has answered.
 pub(crate) type Connected = Arc<OnceLock<Arc<Mount>>>;
@@ -33,18 +39,11 @@ pub(crate) struct Fuse {
     runtime: tokio::runtime::Handle,
     /// Whether the kernel drops cached pages when a write bypasses them, as Linux 6.6 began to.
     pub(crate) may_bypass_pages: bool,
-    /// The thread that last removed a name, and its process.
-    last_remover: Mutex<(u32, u32)>,
 }
 
 impl Fuse {
     pub(crate) fn new(mount: Connected) -> Self {
-        Self {
-            mount,
-            runtime: tokio::runtime::Handle::current(),
-            may_bypass_pages: false,
-            last_remover: Mutex::default(),
-        }
+        Self { mount, runtime: tokio::runtime::Handle::current(), may_bypass_pages: false }
     }
 
     pub(crate) fn mount(&self) -> &Arc<Mount> {
@@ -63,6 +62,22 @@ impl Fuse {
         }
     }
 
+    /// Like `run`. The result of `work` goes to `respond`, unless the caller is killed before.
+    pub(crate) fn answer<R: Send + 'static, F: Future<Output: Send> + Send + 'static>(
+        &self,
+        request: &Request,
+        reply: R,
+        work: impl FnOnce(Arc<Mount>) -> F,
+        respond: impl FnOnce(R, F::Output) + Send + 'static,
+    ) {
+        let (thread, work) = (request.pid(), work(self.mount().clone()));
+        self.run(async move |mount| {
+            if let (Some(reply), result) = mount.attend(thread, reply, work).await {
+                respond(reply, result);
+            }
+        });
+    }
+
     /// The flags for a file that is opened with these `flags` of `open`.
     pub(crate) fn open_flags(&self, flags: i32) -> FopenFlags {
         // A program that cannot read has no use for cached pages.
@@ -74,107 +89,179 @@ impl Fuse {
         }
     }
 
-    pub(crate) fn start_make(&self, parent: INodeNo, name: &OsStr, new: New, reply: ReplyEntry) {
-        let entry = self.mount().entry(parent, name);
-        self.run(async move |mount| {
-            reply_entry(&mount, reply, async { mount.make(entry?, new).await }.await);
-        });
+    pub(crate) fn start_make(
+        &self,
+        request: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        new: New,
+        reply: ReplyEntry,
+    ) {
+        let entry = self.mount().changed_entry(request.pid(), parent, name);
+        let make =
+            async move |mount: Arc<Mount>| Ok(mount.attributes(&*mount.make(entry?, new).await?));
+        self.answer(request, reply, make, reply_entry);
     }
 
     pub(crate) fn start_set_attribute(
         &self,
+        request: &Request,
         inode: INodeNo,
         name: &OsStr,
         value: Option<Bytes>,
         exists: Option<bool>,
         reply: ReplyEmpty,
     ) {
-        let name = attribute_name(name);
-        self.run(async move |mount| {
-            let set = async {
-                mount.set_extended_attribute(&*mount.node(inode)?, name?, value, exists).await
-            };
-            reply_empty(reply, set.await);
-        });
+        let (name, held) = (attribute_name(name), self.mount().admit(request.pid()));
+        let set = async move |mount: Arc<Mount>| {
+            mount.set_extended_attribute(&*mount.node(inode)?, held?, name?, value, exists).await
+        };
+        self.answer(request, reply, set, reply_empty);
     }
 
     pub(crate) fn start_write(
         &self,
+        request: &Request,
         node: Arc<Node>,
         write: Write,
         bytes: &[u8],
         reply: ReplyWrite,
     ) {
         let length = bytes.len() as u32;
-        let respond = move |result| match result {
-            Ok(()) => reply.written(length),
-            Err(errno) => reply.error(errno),
-        };
         // The bytes are borrowed from the kernel's request. They are copied once if the file is free.
         let mut held = node.data.clone().try_lock_owned().ok();
         let buffered =
             held.as_mut().and_then(|data| self.mount().try_buffer(&node, data, write, bytes));
         let bytes = if buffered.is_none() { bytes.to_vec() } else { Vec::new() };
-        self.run(async move |mount| {
+        let work = async move |mount: Arc<Mount>| {
             let mut data = match held {
                 Some(data) => data,
                 None => node.data.clone().lock_owned().await,
             };
-            respond(match buffered {
-                Some(Ok(write)) => mount.drain(&node, &mut data, write).await,
-                Some(Err(errno)) => Err(errno),
+            match buffered {
+                Some(write) => mount.drain(&node, &mut data, write?).await,
                 None => mount.write(&node, &mut data, write, &bytes).await,
-            });
+            }
+        };
+        self.answer(request, reply, work, move |reply, result| match result {
+            Ok(()) => reply.written(length),
+            Err(errno) => reply.error(errno),
         });
     }
 
     pub(crate) fn start_remove(
         &self,
         request: &Request,
-        entry: Result<Entry>,
+        parent: INodeNo,
+        name: &OsStr,
         kind: FileType,
         reply: ReplyEmpty,
     ) {
-        let process = self.process_of(request.pid());
-        self.run(async move |mount| {
-            reply_empty(reply, async { mount.remove(entry?, kind, process).await }.await);
-        });
+        let entry = self.mount().changed_entry(request.pid(), parent, name);
+        let process = lock(&self.mount().callers).process_of(request.pid());
+        let remove = async move |mount: Arc<Mount>| mount.remove(entry?, kind, process).await;
+        self.answer(request, reply, remove, reply_empty);
     }
 
-    /// The process of a thread. Both numbers are 0 for a program in another namespace.
-    fn process_of(&self, thread: u32) -> u32 {
-        let mut last = lock(&self.last_remover);
-        if last.0 != thread {
-            let status =
-                std::fs::read_to_string(format!("/proc/{thread}/status")).unwrap_or_default();
-            let process =
-                status.lines().find_map(|line| line.strip_prefix("Tgid:")?.trim().parse().ok());
-            *last = (thread, process.unwrap_or(thread));
-        }
-        last.1
+    pub(crate) fn start_open(
+        &self,
+        thread: u32,
+        node: Arc<Node>,
+        flags: OpenFlags,
+        reply: ReplyOpen,
+    ) {
+        let is_writable = flags.acc_mode() != OpenAccMode::O_RDONLY;
+        let mut open_flags = self.open_flags(flags.0);
+        self.run(async move |mount| {
+            match mount.attend(thread, reply, mount.open(&node, is_writable, thread)).await {
+                (Some(reply), Ok((handle, is_current))) => {
+                    open_flags.set(FopenFlags::FOPEN_KEEP_CACHE, is_current);
+                    reply.opened(handle.0, open_flags);
+                }
+                (Some(reply), Err(errno)) => reply.error(errno),
+                (None, Ok((handle, _))) => {
+                    // The kernel has not dropped its outdated pages, and knows no handle to release.
+                    node.data.lock().await.drop_caches();
+                    mount.release(&node, handle).await;
+                }
+                (None, Err(_)) => {}
+            }
+        });
     }
 
     pub(crate) fn start_create(
         &self,
-        entry: Result<Entry>,
+        thread: u32,
+        entry: Entry,
         new: New,
         flags: i32,
         reply: ReplyCreate,
     ) {
         let open_flags = self.open_flags(flags);
-        self.run(async move |mount| match async { mount.create(entry?, new, flags).await }.await {
-            Ok((node, handle)) => {
-                let ((attributes, time), never) = (mount.attributes(&node), Duration::ZERO);
-                reply.created_with_ttls(
-                    &time,
-                    &never,
-                    &attributes,
-                    Generation(0),
-                    handle.0,
-                    open_flags,
-                );
+        self.run(async move |mount| {
+            match mount.attend(thread, reply, mount.create(entry, new, flags)).await {
+                (Some(reply), Ok((node, handle))) => {
+                    let ((attributes, time), never) = (mount.attributes(&node), Duration::ZERO);
+                    reply.created_with_ttls(
+                        &time,
+                        &never,
+                        &attributes,
+                        Generation(0),
+                        handle.0,
+                        open_flags,
+                    );
+                }
+                (Some(reply), Err(errno)) => reply.error(errno),
+                (None, Ok((node, handle))) => mount.release(&node, handle).await,
+                (None, Err(_)) => {}
             }
-            Err(errno) => reply.error(errno),
+        });
+    }
+
+    pub(crate) fn start_close(
+        &self,
+        thread: u32,
+        node: Arc<Node>,
+        handle: Handle,
+        owner: u64,
+        reply: ReplyEmpty,
+    ) {
+        lock(&self.mount().callers).closed(thread, node.id, owner);
+        self.run(async move |mount| {
+            let write_back = async {
+                if handle.is_writable() {
+                    // `close` reports a failure.
+                    mount.settle(&node).await.ok();
+                }
+            };
+            let (reply, ()) = mount.attend(thread, reply, write_back).await;
+
+            // This part must not count as abandoned, or it would wait for itself.
+            let mut close = pin!(async {
+                mount.await_abandoned().await;
+                mount.close(&node, handle, owner).await
+            });
+            match (mount.unless_killed(thread, &mut close).await, reply) {
+                (Some(result), Some(reply)) => reply_empty(reply, result),
+                (Some(_), None) => {}
+                (None, reply) => {
+                    drop(reply);
+                    close.await.ok();
+                }
+            }
+        });
+    }
+
+    pub(crate) fn start_release(&self, inode: INodeNo, handle: Handle, reply: ReplyEmpty) {
+        // `close` has returned already, so the fence must end before the program's next request.
+        lock(&self.mount().callers).fence.released(handle.number());
+        let node = self.mount().node(inode);
+        self.run(async move |mount| {
+            if let Ok(node) = node {
+                mount.await_abandoned().await;
+                mount.release(&node, handle).await;
+            }
+            reply.ok();
         });
     }
 
@@ -197,19 +284,23 @@ impl Fuse {
         Ok(Lock { pid, first, last, ..self.mount().session.lock(family, owner, mode) })
     }
 
-    /// Like `run`. `work` gets the signal that the kernel has interrupted the request.
-    fn run_interruptible<F: Future<Output = ()> + Send + 'static>(
+    /// Like `answer`. `work` gets the signal that the kernel has interrupted the request.
+    fn answer_interruptible<R: Send + 'static, F: Future<Output: Send> + Send + 'static>(
         &self,
         request: &Request,
+        reply: R,
         work: impl FnOnce(Arc<Mount>, Arc<Notify>) -> F,
+        respond: impl FnOnce(R, F::Output) + Send + 'static,
     ) {
         let id = request.request_id().0;
         let interrupted = lock(&self.mount().waiting).entry(id).or_default().clone();
         let work = work(self.mount().clone(), interrupted);
-        self.run(async move |mount| {
-            work.await;
+        let work = async move |mount: Arc<Mount>| {
+            let result = work.await;
             lock(&mount.waiting).remove(&id);
-        });
+            result
+        };
+        self.answer(request, reply, work, respond);
     }
 
     pub(crate) fn start_lock(
@@ -221,12 +312,10 @@ impl Fuse {
         waits: bool,
         reply: ReplyEmpty,
     ) {
-        self.run_interruptible(request, move |mount, interrupted| async move {
-            let set = async {
-                mount.lock(&*mount.node(file)?, handle, wanted?, waits, &interrupted).await
-            };
-            reply_empty(reply, set.await);
-        });
+        let set = async move |mount: Arc<Mount>, interrupted: Arc<Notify>| {
+            mount.lock(&*mount.node(file)?, handle, wanted?, waits, &interrupted).await
+        };
+        self.answer_interruptible(request, reply, set, reply_empty);
     }
 
     pub(crate) fn start_test_lock(
@@ -237,19 +326,64 @@ impl Fuse {
         wanted: Result<Lock>,
         reply: ReplyLock,
     ) {
-        self.run_interruptible(request, move |mount, interrupted| async move {
-            let test =
-                async { mount.test_lock(&*mount.node(file)?, handle, wanted?, &interrupted).await };
-            match test.await {
-                Ok(Some(held)) => {
-                    let kind =
-                        if held.mode == LockMode::Shared { libc::F_RDLCK } else { libc::F_WRLCK };
-                    reply.locked(held.first, held.last.min(END), kind, held.pid);
-                }
-                Ok(None) => reply.locked(0, 0, libc::F_UNLCK, 0),
-                Err(errno) => reply.error(errno),
+        let test = async move |mount: Arc<Mount>, interrupted: Arc<Notify>| {
+            mount.test_lock(&*mount.node(file)?, handle, wanted?, &interrupted).await
+        };
+        self.answer_interruptible(request, reply, test, |reply, conflict| match conflict {
+            Ok(Some(held)) => {
+                let kind =
+                    if held.mode == LockMode::Shared { libc::F_RDLCK } else { libc::F_WRLCK };
+                reply.locked(held.first, held.last.min(END), kind, held.pid);
             }
+            Ok(None) => reply.locked(0, 0, libc::F_UNLCK, 0),
+            Err(errno) => reply.error(errno),
         });
+    }
+}
+
+impl Mount {
+    /// Runs `work` to its end, since it may carry the buffered writes of others. If `thread` is killed
+    /// meanwhile, `reply` is dropped at once, which answers `EIO` and so lets the thread end.
+    pub(crate) async fn attend<R, T>(
+        &self,
+        thread: u32,
+        reply: R,
+        work: impl Future<Output = T>,
+    ) -> (Option<R>, T) {
+        let mut work = pin!(work);
+        if let Some(result) = self.unless_killed(thread, &mut work).await {
+            return (Some(reply), result);
+        }
+        self.abandoned.send_modify(|count| *count += 1);
+        drop(reply);
+        let result = work.await;
+        self.abandoned.send_modify(|count| *count -= 1);
+        (None, result)
+    }
+
+    /// Waits for `work` until `thread` is killed. The requests of a soft mount end with their timeout.
+    pub(crate) async fn unless_killed<T>(
+        &self,
+        thread: u32,
+        mut work: impl Future<Output = T> + Unpin,
+    ) -> Option<T> {
+        // The kernel interrupts a request once, for any signal (`request_wait_answer` in Linux's
+        // `fs/fuse/dev.c`). It reports no later SIGKILL, and nothing while a killed thread exits.
+        while self.options.is_hard {
+            match timeout(KILL_CHECK, &mut work).await {
+                Ok(result) => return Some(result),
+                Err(_) if is_killed(thread) => return None,
+                Err(_) => {}
+            }
+        }
+        Some(work.await)
+    }
+
+    /// Must come before the locks of a closed file are freed. The last request of a killed process
+    /// may rely on them, or be about to take one.
+    pub(crate) async fn await_abandoned(&self) {
+        // The wait fails only without a sender, which is part of the mount.
+        self.abandoned.subscribe().wait_for(|count| *count == 0).await.ok();
     }
 }
 
@@ -260,8 +394,8 @@ pub(crate) fn reply_empty(reply: ReplyEmpty, result: Result<()>) {
     }
 }
 
-pub(crate) fn reply_entry(mount: &Mount, reply: ReplyEntry, node: Result<Arc<Node>>) {
-    match node.map(|node| mount.attributes(&node)) {
+pub(crate) fn reply_entry(reply: ReplyEntry, attributes: Result<(FileAttr, Duration)>) {
+    match attributes {
         Ok((attributes, time)) => {
             // The name of a file is looked up each time, since another mount may replace it.
             let name_time =
@@ -272,8 +406,8 @@ pub(crate) fn reply_entry(mount: &Mount, reply: ReplyEntry, node: Result<Arc<Nod
     }
 }
 
-pub(crate) fn reply_attributes(mount: &Mount, reply: ReplyAttr, node: Result<Arc<Node>>) {
-    match node.map(|node| mount.attributes(&node)) {
+pub(crate) fn reply_attributes(reply: ReplyAttr, attributes: Result<(FileAttr, Duration)>) {
+    match attributes {
         Ok((attributes, time)) => reply.attr(&time, &attributes),
         Err(errno) => reply.error(errno),
     }

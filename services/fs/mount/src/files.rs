@@ -159,12 +159,9 @@ impl Mount {
         }
     }
 
-    /// Handles the `close` of one descriptor of this lock `owner`.
+    /// Handles the `close` of one descriptor of this lock `owner`, after its writes were sent.
     pub(crate) async fn close(&self, node: &Node, handle: Handle, owner: u64) -> Result<()> {
         let mut data = node.data.lock().await;
-        if handle.is_writable() {
-            self.write_back(node, &mut data, Destination::Any).await.ok();
-        }
         self.unlock_all(node, &mut data, Closing::Descriptor(owner)).await;
         if handle.is_writable() { data.check_writes(handle) } else { Ok(()) }
     }

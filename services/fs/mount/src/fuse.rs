@@ -4,14 +4,15 @@ use std::ffi::OsStr;
 use std::io::{self, IoSlice};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
 use fuser::{
     BsdFileFlags, Errno, FileHandle, FileType, Filesystem, FopenFlags, INodeNo, InitFlags,
-    KernelConfig, LockOwner, OpenAccMode, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate,
-    ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyLock, ReplyOpen,
-    ReplyStatfs, ReplyWrite, ReplyXattr, Request, RequestId, TimeOrNow, WriteFlags,
+    KernelConfig, LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData,
+    ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyLock, ReplyOpen, ReplyStatfs,
+    ReplyWrite, ReplyXattr, Request, RequestId, TimeOrNow, WriteFlags,
 };
 use synod_fs_client::inode::{Kind, LockFamily, Update};
 use synod_io::sync::lock;
@@ -20,6 +21,8 @@ use crate::attributes::{attribute_name, time};
 use crate::dispatch::{Fuse, reply_attributes, reply_empty, reply_entry, reply_sized};
 use crate::files::Handle;
 use crate::locks::END;
+use crate::mount::Mount;
+use crate::space::reply_space;
 use crate::tree::New;
 use crate::writes::Write;
 
@@ -42,31 +45,39 @@ impl Filesystem for Fuse {
     }
 
     fn interrupt(&self, _: &Request, request: RequestId) -> Result<(), Errno> {
-        // Other requests end with their timeout.
+        // Other requests must not fail for a harmless signal. `Mount::attend` ends them for a fatal one.
         lock(&self.mount().waiting).get(&request.0).inspect(|waiter| waiter.notify_one());
         Ok(())
     }
 
     fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let (entry, thread) = (self.mount().entry(parent, name), request.pid());
-        self.run(async move |mount| {
-            reply_entry(&mount, reply, async { mount.lookup(&entry?, thread).await }.await);
-        });
+        let look_up = async move |mount: Arc<Mount>| {
+            Ok(mount.attributes(&*mount.lookup(&entry?, thread).await?))
+        };
+        self.answer(request, reply, look_up, reply_entry);
     }
 
     fn forget(&self, _: &Request, inode: INodeNo, lookups: u64) {
         self.mount().forget(inode, lookups);
     }
 
-    fn getattr(&self, _: &Request, inode: INodeNo, handle: Option<FileHandle>, reply: ReplyAttr) {
-        self.run(async move |mount| {
-            reply_attributes(&mount, reply, mount.current_node(inode, handle.map(Handle)).await);
-        });
+    fn getattr(
+        &self,
+        request: &Request,
+        inode: INodeNo,
+        handle: Option<FileHandle>,
+        reply: ReplyAttr,
+    ) {
+        let get = async move |mount: Arc<Mount>| {
+            Ok(mount.attributes(&*mount.current_node(inode, handle.map(Handle)).await?))
+        };
+        self.answer(request, reply, get, reply_attributes);
     }
 
     fn setattr(
         &self,
-        _: &Request,
+        request: &Request,
         inode: INodeNo,
         mode: Option<u32>,
         uid: Option<u32>,
@@ -88,16 +99,13 @@ impl Filesystem for Fuse {
         update.owner = uid.map(|uid| self.mount().owners.user(uid));
         update.group = gid.map(|gid| self.mount().owners.group(gid));
         (update.accessed, update.modified) = (accessed.map(time), modified.map(time));
-        self.run(async move |mount| {
-            let node = async {
-                let node = mount.node(inode)?;
-                mount
-                    .set_attributes(&node, handle.map(Handle), update, drops_set_id)
-                    .await
-                    .map(|()| node)
-            };
-            reply_attributes(&mount, reply, node.await);
-        });
+        let held = self.mount().admit(request.pid());
+        let set = async move |mount: Arc<Mount>| {
+            let node = mount.node(inode)?;
+            mount.set_attributes(&node, handle.map(Handle), held?, update, drops_set_id).await?;
+            Ok(mount.attributes(&node))
+        };
+        self.answer(request, reply, set, reply_attributes);
     }
 
     fn readlink(&self, _: &Request, inode: INodeNo, reply: ReplyData) {
@@ -110,7 +118,7 @@ impl Filesystem for Fuse {
 
     fn mknod(
         &self,
-        _: &Request,
+        request: &Request,
         parent: INodeNo,
         name: &OsStr,
         mode: u32,
@@ -127,12 +135,12 @@ impl Filesystem for Fuse {
             libc::S_IFCHR => Kind::CharDevice(device),
             _ => return reply.error(Errno::EINVAL),
         };
-        self.start_make(parent, name, New { kind, mode, owner }, reply);
+        self.start_make(request, parent, name, New { kind, mode, owner }, reply);
     }
 
     fn mkdir(
         &self,
-        _: &Request,
+        request: &Request,
         parent: INodeNo,
         name: &OsStr,
         mode: u32,
@@ -140,12 +148,12 @@ impl Filesystem for Fuse {
         owner: Owner,
         reply: ReplyEntry,
     ) {
-        self.start_make(parent, name, New { kind: Kind::Directory, mode, owner }, reply);
+        self.start_make(request, parent, name, New { kind: Kind::Directory, mode, owner }, reply);
     }
 
     fn symlink(
         &self,
-        _: &Request,
+        request: &Request,
         parent: INodeNo,
         name: &OsStr,
         target: &Path,
@@ -153,20 +161,20 @@ impl Filesystem for Fuse {
         reply: ReplyEntry,
     ) {
         let kind = Kind::Symlink(Bytes::copy_from_slice(target.as_os_str().as_bytes()));
-        self.start_make(parent, name, New { kind, mode: 0o777, owner }, reply);
+        self.start_make(request, parent, name, New { kind, mode: 0o777, owner }, reply);
     }
 
     fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        self.start_remove(request, self.mount().entry(parent, name), FileType::RegularFile, reply);
+        self.start_remove(request, parent, name, FileType::RegularFile, reply);
     }
 
     fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        self.start_remove(request, self.mount().entry(parent, name), FileType::Directory, reply);
+        self.start_remove(request, parent, name, FileType::Directory, reply);
     }
 
     fn rename(
         &self,
-        _: &Request,
+        request: &Request,
         parent: INodeNo,
         name: &OsStr,
         new_parent: INodeNo,
@@ -178,23 +186,31 @@ impl Filesystem for Fuse {
         if !RenameFlags::RENAME_NOREPLACE.contains(flags) {
             return reply.error(Errno::EINVAL);
         }
-        let (from, to) =
-            (self.mount().entry(parent, name), self.mount().entry(new_parent, new_name));
-        self.run(async move |mount| {
-            reply_empty(reply, async { mount.rename(from?, to?, flags.is_empty()).await }.await);
-        });
+        let from = self.mount().changed_entry(request.pid(), parent, name);
+        let to = self.mount().entry(new_parent, new_name);
+        let rename =
+            async move |mount: Arc<Mount>| mount.rename(from?, to?, flags.is_empty()).await;
+        self.answer(request, reply, rename, reply_empty);
     }
 
-    fn link(&self, _: &Request, inode: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        let (node, entry) = (self.mount().node(inode), self.mount().entry(parent, name));
-        self.run(async move |mount| {
-            reply_entry(&mount, reply, async { mount.link(node?, entry?).await }.await);
-        });
+    fn link(
+        &self,
+        request: &Request,
+        inode: INodeNo,
+        parent: INodeNo,
+        name: &OsStr,
+        reply: ReplyEntry,
+    ) {
+        let entry = self.mount().changed_entry(request.pid(), parent, name);
+        let link = async move |mount: Arc<Mount>| {
+            Ok(mount.attributes(&*mount.link(mount.node(inode)?, entry?).await?))
+        };
+        self.answer(request, reply, link, reply_entry);
     }
 
     fn create(
         &self,
-        _: &Request,
+        request: &Request,
         parent: INodeNo,
         name: &OsStr,
         mode: u32,
@@ -204,29 +220,23 @@ impl Filesystem for Fuse {
         owner: Owner,
         reply: ReplyCreate,
     ) {
-        let (entry, new) =
-            (self.mount().entry(parent, name), New { kind: Kind::File, mode, owner });
-        self.start_create(entry, new, flags, reply);
+        let (thread, new) = (request.pid(), New { kind: Kind::File, mode, owner });
+        match self.mount().changed_entry(thread, parent, name) {
+            Ok(entry) => self.start_create(thread, entry, new, flags, reply),
+            Err(errno) => reply.error(errno),
+        }
     }
 
     fn open(&self, request: &Request, inode: INodeNo, flags: OpenFlags, _: bool, reply: ReplyOpen) {
-        let (is_writable, mut open_flags) =
-            (flags.acc_mode() != OpenAccMode::O_RDONLY, self.open_flags(flags.0));
-        let thread = request.pid();
-        self.run(async move |mount| {
-            match async { mount.open(&*mount.node(inode)?, is_writable, thread).await }.await {
-                Ok((handle, is_current)) => {
-                    open_flags.set(FopenFlags::FOPEN_KEEP_CACHE, is_current);
-                    reply.opened(handle.0, open_flags);
-                }
-                Err(errno) => reply.error(errno),
-            }
-        });
+        match self.mount().node(inode) {
+            Ok(node) => self.start_open(request.pid(), node, flags, reply),
+            Err(errno) => reply.error(errno),
+        }
     }
 
     fn read(
         &self,
-        _: &Request,
+        request: &Request,
         inode: INodeNo,
         handle: FileHandle,
         offset: u64,
@@ -236,19 +246,20 @@ impl Filesystem for Fuse {
         reply: ReplyData,
     ) {
         let range = offset..offset.saturating_add(size.into());
-        self.run(async move |mount| {
-            match async { mount.read(&*mount.node(inode)?, Handle(handle), range).await }.await {
-                Ok(parts) => reply.data_vectored(
-                    &parts.iter().map(|part| IoSlice::new(part)).collect::<Vec<_>>(),
-                ),
-                Err(errno) => reply.error(errno),
+        let read = async move |mount: Arc<Mount>| {
+            mount.read(&*mount.node(inode)?, Handle(handle), range).await
+        };
+        self.answer(request, reply, read, |reply, parts| match parts {
+            Ok(parts) => {
+                reply.data_vectored(&Vec::from_iter(parts.iter().map(|part| IoSlice::new(part))))
             }
+            Err(errno) => reply.error(errno),
         });
     }
 
     fn write(
         &self,
-        _: &Request,
+        request: &Request,
         inode: INodeNo,
         handle: FileHandle,
         offset: u64,
@@ -258,27 +269,28 @@ impl Filesystem for Fuse {
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        let write = Write::new(Handle(handle), offset, write_flags, flags.0);
-        match self.mount().node(inode) {
-            Ok(node) => self.start_write(node, write, bytes, reply),
-            Err(errno) => reply.error(errno),
+        // The kernel writes mapped pages back without naming the thread that has changed them.
+        let is_mapped = write_flags.contains(WriteFlags::FUSE_WRITE_CACHE);
+        let held = self.mount().admit(if is_mapped { 0 } else { request.pid() });
+        let write = held.map(|held| Write::new(Handle(handle), held, offset, write_flags, flags.0));
+        match (self.mount().node(inode), write) {
+            (Ok(node), Ok(write)) => self.start_write(request, node, write, bytes, reply),
+            (Err(errno), _) | (_, Err(errno)) => reply.error(errno),
         }
     }
 
     fn flush(
         &self,
-        _: &Request,
+        request: &Request,
         inode: INodeNo,
         handle: FileHandle,
         owner: LockOwner,
         reply: ReplyEmpty,
     ) {
-        self.run(async move |mount| {
-            reply_empty(
-                reply,
-                async { mount.close(&*mount.node(inode)?, Handle(handle), owner.0).await }.await,
-            );
-        });
+        match self.mount().node(inode) {
+            Ok(node) => self.start_close(request.pid(), node, Handle(handle), owner.0, reply),
+            Err(errno) => reply.error(errno),
+        }
     }
 
     fn release(
@@ -291,23 +303,22 @@ impl Filesystem for Fuse {
         _: bool,
         reply: ReplyEmpty,
     ) {
-        let node = self.mount().node(inode);
-        self.run(async move |mount| {
-            if let Ok(node) = node {
-                mount.release(&node, Handle(handle)).await;
-            }
-            reply.ok();
-        });
+        self.start_release(inode, Handle(handle), reply);
     }
 
-    fn fsync(&self, _: &Request, inode: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
-        self.run(async move |mount| {
-            let sync = async {
-                let node = mount.node(inode)?;
-                mount.sync(&node, &mut *node.data.lock().await, Handle(handle)).await
-            };
-            reply_empty(reply, sync.await);
-        });
+    fn fsync(
+        &self,
+        request: &Request,
+        inode: INodeNo,
+        handle: FileHandle,
+        _: bool,
+        reply: ReplyEmpty,
+    ) {
+        let sync = async move |mount: Arc<Mount>| {
+            let node = mount.node(inode)?;
+            mount.sync(&node, &mut *node.data.lock().await, Handle(handle)).await
+        };
+        self.answer(request, reply, sync, reply_empty);
     }
 
     fn opendir(&self, _: &Request, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
@@ -316,30 +327,38 @@ impl Filesystem for Fuse {
 
     fn readdir(
         &self,
-        _: &Request,
+        request: &Request,
         inode: INodeNo,
         handle: FileHandle,
         offset: u64,
-        mut reply: ReplyDirectory,
+        reply: ReplyDirectory,
     ) {
-        self.run(async move |mount| {
-            match mount.list(inode, handle.0, offset as usize, &mut reply).await {
-                Ok(()) => reply.ok(),
-                Err(errno) => reply.error(errno),
-            }
+        let offset = offset as usize;
+        let fetch =
+            async move |mount: Arc<Mount>| mount.fetch_entries(inode, handle.0, offset).await;
+        self.answer(request, reply, fetch, move |reply, listing| match listing {
+            Ok(listing) => listing.list(offset, reply),
+            Err(errno) => reply.error(errno),
         });
     }
 
     fn readdirplus(
         &self,
-        _: &Request,
+        request: &Request,
         inode: INodeNo,
         handle: FileHandle,
         offset: u64,
-        mut reply: ReplyDirectoryPlus,
+        reply: ReplyDirectoryPlus,
     ) {
+        let (thread, offset) = (request.pid(), offset as usize);
         self.run(async move |mount| {
-            match mount.list_with_attributes(inode, handle.0, offset as usize, &mut reply).await {
+            let fetch = mount.fetch_entries(inode, handle.0, offset);
+            let (Some(mut reply), listing) = mount.attend(thread, reply, fetch).await else {
+                return;
+            };
+            match async { mount.list_with_attributes(inode, &*listing?, offset, &mut reply).await }
+                .await
+            {
                 Ok(()) => reply.ok(),
                 Err(errno) => reply.error(errno),
             }
@@ -358,17 +377,17 @@ impl Filesystem for Fuse {
         reply.ok();
     }
 
-    fn fsyncdir(&self, _: &Request, _: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        self.run(async move |mount| reply_empty(reply, mount.send_unsent().await));
+    fn fsyncdir(&self, request: &Request, _: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
+        self.answer(request, reply, async |mount| mount.send_unsent().await, reply_empty);
     }
 
-    fn statfs(&self, _: &Request, inode: INodeNo, reply: ReplyStatfs) {
-        self.run(async move |mount| mount.report_space(inode, reply).await);
+    fn statfs(&self, request: &Request, inode: INodeNo, reply: ReplyStatfs) {
+        self.answer(request, reply, async move |mount| mount.space(inode).await, reply_space);
     }
 
     fn setxattr(
         &self,
-        _: &Request,
+        request: &Request,
         inode: INodeNo,
         name: &OsStr,
         value: &[u8],
@@ -381,23 +400,35 @@ impl Filesystem for Fuse {
             libc::XATTR_REPLACE => Some(true),
             _ => None,
         };
-        self.start_set_attribute(inode, name, Some(Bytes::copy_from_slice(value)), exists, reply);
+        self.start_set_attribute(
+            request,
+            inode,
+            name,
+            Some(Bytes::copy_from_slice(value)),
+            exists,
+            reply,
+        );
     }
 
-    fn removexattr(&self, _: &Request, inode: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        self.start_set_attribute(inode, name, None, Some(true), reply);
+    fn removexattr(&self, request: &Request, inode: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        self.start_set_attribute(request, inode, name, None, Some(true), reply);
     }
 
-    fn getxattr(&self, _: &Request, inode: INodeNo, name: &OsStr, size: u32, reply: ReplyXattr) {
+    fn getxattr(
+        &self,
+        request: &Request,
+        inode: INodeNo,
+        name: &OsStr,
+        size: u32,
+        reply: ReplyXattr,
+    ) {
         let name = attribute_name(name);
-        self.run(async move |mount| {
-            let value = async {
-                let name = name?;
-                let mut all = mount.extended_attributes(&*mount.node(inode)?).await?;
-                all.remove(&name).map(Vec::from).ok_or(Errno::ENODATA)
-            };
-            reply_sized(reply, size, value.await);
-        });
+        let get = async move |mount: Arc<Mount>| {
+            let name = name?;
+            let mut all = mount.extended_attributes(&*mount.node(inode)?).await?;
+            all.remove(&name).map(Vec::from).ok_or(Errno::ENODATA)
+        };
+        self.answer(request, reply, get, move |reply, value| reply_sized(reply, size, value));
     }
 
     fn listxattr(&self, request: &Request, inode: INodeNo, size: u32, reply: ReplyXattr) {
@@ -405,17 +436,11 @@ impl Filesystem for Fuse {
         let is_shown = move |name: &String| {
             name.starts_with("user.") || is_root && name.starts_with("trusted.")
         };
-        self.run(async move |mount| {
-            let names = async {
-                let all = mount.extended_attributes(&*mount.node(inode)?).await?;
-                Ok(all
-                    .into_keys()
-                    .filter(is_shown)
-                    .flat_map(|name| (name + "\0").into_bytes())
-                    .collect())
-            };
-            reply_sized(reply, size, names.await);
-        });
+        let list = async move |mount: Arc<Mount>| {
+            let names = mount.extended_attributes(&*mount.node(inode)?).await?.into_keys();
+            Ok(names.filter(is_shown).flat_map(|name| (name + "\0").into_bytes()).collect())
+        };
+        self.answer(request, reply, list, move |reply, names| reply_sized(reply, size, names));
     }
 
     fn getlk(

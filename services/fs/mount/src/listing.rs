@@ -26,6 +26,16 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
+    /// Adds the entries from `offset` on to `reply`.
+    pub(crate) fn list(&self, offset: usize, mut reply: ReplyDirectory) {
+        for (index, (number, kind, name)) in self.entries.iter().enumerate().skip(offset) {
+            if reply.add(*number, index as u64 + 1, *kind, name) {
+                break;
+            }
+        }
+        reply.ok();
+    }
+
     fn stat(&self, index: usize) -> Option<(Stat, Instant)> {
         let (stats, asked_at) = self.last_page.as_ref()?;
         let index = (index + stats.len()).checked_sub(self.entries.len())?;
@@ -40,33 +50,15 @@ impl Mount {
         handle
     }
 
-    /// Adds the entries from `offset` on to `reply`.
-    pub(crate) async fn list(
-        &self,
-        directory: INodeNo,
-        handle: u64,
-        offset: usize,
-        reply: &mut ReplyDirectory,
-    ) -> Result<()> {
-        let listing = self.fetch_entries(directory, handle, offset).await?;
-        for (index, (number, kind, name)) in listing.entries.iter().enumerate().skip(offset) {
-            if reply.add(*number, index as u64 + 1, *kind, name) {
-                break;
-            }
-        }
-        Ok(())
-    }
-
-    /// Like `list`. The kernel also caches each entry, so that `ls -l` needs no lookups.
+    /// Like [`Listing::list`]. The kernel also caches each entry, so that `ls -l` needs no lookups.
     pub(crate) async fn list_with_attributes(
         &self,
         directory: INodeNo,
-        handle: u64,
+        listing: &Listing,
         offset: usize,
         reply: &mut ReplyDirectoryPlus,
     ) -> Result<()> {
         let (own, _) = self.attributes(&*self.node(directory)?);
-        let listing = self.fetch_entries(directory, handle, offset).await?;
         for (index, (number, kind, name)) in listing.entries.iter().enumerate().skip(offset) {
             let next = index as u64 + 1;
             if index < DOTS {
@@ -120,7 +112,7 @@ impl Mount {
     }
 
     /// The listing, with an entry at `offset` unless it ends before. Offset 0 begins a new listing.
-    async fn fetch_entries(
+    pub(crate) async fn fetch_entries(
         &self,
         directory: INodeNo,
         handle: u64,

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use fuser::Errno;
 use synod_fs_client::Session;
-use synod_fs_client::inode::{Lock, LockFamily, LockMode, SILENT_DELEGATE};
+use synod_fs_client::inode::{Lock, LockFamily, LockMode, SILENT_DELEGATE, SessionId};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
@@ -42,9 +42,9 @@ impl Locks {
         self.holders.is_empty()
     }
 
-    /// The incarnation of the session under which the locks were taken, if there are any.
-    pub(crate) fn incarnation(&self) -> Option<u64> {
-        (!self.is_empty()).then_some(self.incarnation)
+    /// The session in which the locks were taken, if there are any.
+    pub(crate) fn session(&self) -> Option<SessionId> {
+        (!self.is_empty()).then_some(SessionId(self.incarnation))
     }
 
     /// Whether the locks have ended with their session. They are then forgotten.
@@ -154,6 +154,7 @@ impl Mount {
             if data.locks.holders.contains_key(&holder) {
                 self.unlock(node, &mut data, lock).await?;
             }
+            self.note_lock(node.id, handle, lock);
             return Ok(());
         }
         data.check_locks(handle)?;
@@ -171,6 +172,8 @@ impl Mount {
         outcome.map_err(|errno| if errno == Errno::EFBIG { Errno::ENOLCK } else { errno })?;
         if lock.owner == CLAIM_OWNER {
             data.locks.claim = Some(lock.mode);
+        } else {
+            self.note_lock(node.id, handle, Lock { session: SessionId(incarnation), ..lock });
         }
         data.drop_caches();
         drop(data);

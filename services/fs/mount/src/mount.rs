@@ -7,13 +7,14 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Instant;
 
 use fuser::{Errno, INodeNo, Notifier};
-use synod_fs_client::inode::{Kind, Op, Outcome, Stat};
+use synod_fs_client::inode::{Kind, Op, Outcome, SessionId, Stat};
 use synod_fs_client::staging::StagedContents;
 use synod_fs_client::{Client, InodeId, Session};
 use synod_io::sync::lock;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, watch};
 
 use crate::Options;
+use crate::callers::Callers;
 use crate::delegations::Delegations;
 use crate::errno::{Result, errno};
 use crate::listing::Listing;
@@ -64,6 +65,9 @@ pub(crate) struct Mount {
     pub(crate) reservation_changed: Notify,
     /// The requests that may wait for a lock, each with the signal that interrupts it.
     pub(crate) waiting: Mutex<HashMap<u64, Arc<Notify>>>,
+    /// The number of requests that still run although their callers were killed.
+    pub(crate) abandoned: watch::Sender<usize>,
+    pub(crate) callers: Mutex<Callers>,
     pub(crate) owners: Owners,
     pub(crate) kernel: OnceLock<Notifier>,
     handles: AtomicU64,
@@ -71,7 +75,6 @@ pub(crate) struct Mount {
 
 impl Mount {
     pub(crate) fn new(
-        client: Client,
         session: Session,
         open_files: OpenFiles,
         options: Options,
@@ -79,7 +82,7 @@ impl Mount {
     ) -> Self {
         let root = Node::new(root, Instant::now());
         Self {
-            client,
+            client: session.client(None),
             session,
             options,
             root: root.id.0.into(),
@@ -101,6 +104,8 @@ impl Mount {
             reserved: Mutex::new(Reserved::new()),
             reservation_changed: Notify::new(),
             waiting: Mutex::default(),
+            abandoned: watch::Sender::default(),
+            callers: Mutex::default(),
             owners: Owners::default(),
             kernel: OnceLock::new(),
             handles: AtomicU64::new(0),
@@ -114,6 +119,11 @@ impl Mount {
         } else {
             Ok(&self.client)
         }
+    }
+
+    /// Like `client`, for changes that rely on the locks of the session `held`, if there is one.
+    pub(crate) fn client_in(&self, held: Option<SessionId>) -> Result<Client> {
+        self.client().map(|_| self.session.client(held))
     }
 
     pub(crate) fn root(&self) -> InodeId {
@@ -180,22 +190,16 @@ impl Mount {
         self.handles.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// Performs an operation, and learns the attributes in its outcome.
-    pub(crate) async fn perform(&self, op: Op) -> Result<Outcome> {
-        self.try_perform(op).await?.map_err(errno)
+    /// Performs an operation, and learns the attributes in its outcome. See `client_in` for `held`.
+    pub(crate) async fn perform(&self, held: Option<SessionId>, op: Op) -> Result<Outcome> {
+        self.try_perform(held, op, None).await?.map_err(errno)
     }
 
-    /// Like `perform`, for a caller that handles some of the client's errors.
+    /// Like `perform`, for a caller that handles some of the client's errors. The file of the
+    /// operation gets the `staged` contents.
     pub(crate) async fn try_perform(
         &self,
-        op: Op,
-    ) -> Result<std::result::Result<Outcome, synod_fs_client::Error>> {
-        self.try_perform_with(op, None).await
-    }
-
-    /// Like `try_perform`. The file of the operation gets the `staged` contents.
-    pub(crate) async fn try_perform_with(
-        &self,
+        held: Option<SessionId>,
         op: Op,
         staged: Option<StagedContents>,
     ) -> Result<std::result::Result<Outcome, synod_fs_client::Error>> {
@@ -204,7 +208,7 @@ impl Mount {
         let own = self.may_reserve.then_some(reservation);
         let outcome = match staged {
             Some(staged) => staged.commit(own, op).await,
-            None => self.client()?.perform_under(own, op).await,
+            None => self.client_in(held)?.perform_under(own, op).await,
         };
         let Ok(outcome) = outcome else { return Ok(outcome) };
         for stat in &outcome.stats {

@@ -18,6 +18,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::callers::identify;
 use crate::dispatch::{Connected, Fuse};
 use crate::mount::{Mount, OpenFiles};
 use crate::queue;
@@ -135,7 +136,8 @@ impl Mounted {
         };
         let (end, ended) = oneshot::channel();
         let mut background = JoinSet::new();
-        background.spawn(serve(session, mount.clone(), client.clone(), options, end));
+        let device = identify(&directory).map(|(device, _)| device);
+        background.spawn(serve(session, mount.clone(), client.clone(), options, device, end));
         Ok(Self { mount, directory, ended: Some(ended), _background: background })
     }
 
@@ -184,6 +186,7 @@ async fn serve(
     connected: Connected,
     client: Client,
     options: Options,
+    device: Option<u64>,
     end: oneshot::Sender<()>,
 ) {
     // If this task is cancelled, `unmount` has detached the mount. A dropped session would unmount
@@ -199,6 +202,7 @@ async fn serve(
         },
     };
 
+    lock(&mount.callers).device = device;
     mount.kernel.get_or_init(|| session.notifier());
     std::thread::spawn(move || {
         if let Err(error) = ManuallyDrop::into_inner(session).run() {
@@ -251,7 +255,7 @@ async fn connect(client: &Client, options: &Options) -> Result<Arc<Mount>, Error
         session.outlast_outages();
     }
 
-    let mut mount = Mount::new(client.clone(), session, open_files, options.clone(), root);
+    let mut mount = Mount::new(session, open_files, options.clone(), root);
     // A user with rights to one folder is denied this, and works without reservations.
     mount.may_reserve = !mount.options.is_read_only && client.perform(Op::Release).await.is_ok();
     Ok(Arc::new(mount))

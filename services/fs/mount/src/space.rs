@@ -92,24 +92,27 @@ impl Mount {
     }
 
     /// Reports the space for files with this mount's number of copies, within the inode's quotas.
-    pub(crate) async fn report_space(&self, inode: INodeNo, reply: ReplyStatfs) {
-        let room = async { self.send_unsent().await.and(self.room(self.id(inode), false).await) };
-        match room.await {
-            Ok(Room { total, available, .. }) => {
-                let [all, free] =
-                    [total, available].map(|amount| amount.bytes / u64::from(BLOCK_BYTES));
-                reply.statfs(
-                    all,
-                    free,
-                    free,
-                    total.files,
-                    available.files,
-                    BLOCK_BYTES,
-                    255,
-                    BLOCK_BYTES,
-                );
-            }
-            Err(errno) => reply.error(errno),
+    pub(crate) async fn space(&self, inode: INodeNo) -> Result<Room> {
+        self.send_unsent().await.and(self.room(self.id(inode), false).await)
+    }
+}
+
+pub(crate) fn reply_space(reply: ReplyStatfs, room: Result<Room>) {
+    match room {
+        Ok(Room { total, available, .. }) => {
+            let [all, free] =
+                [total, available].map(|amount| amount.bytes / u64::from(BLOCK_BYTES));
+            reply.statfs(
+                all,
+                free,
+                free,
+                total.files,
+                available.files,
+                BLOCK_BYTES,
+                255,
+                BLOCK_BYTES,
+            );
         }
+        Err(errno) => reply.error(errno),
     }
 }

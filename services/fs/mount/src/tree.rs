@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use fuser::{Errno, FileType, INodeNo};
-use synod_fs_client::inode::{Kind, Make, Name, Op, Stat, Update};
+use synod_fs_client::inode::{Kind, Make, Name, Op, SessionId, Stat, Update};
 use synod_fs_client::{Access, InodeId, SNAPSHOTS, Status};
 use synod_io::sync::lock;
 
@@ -19,6 +19,8 @@ use crate::node::Node;
 pub(crate) struct Entry {
     directory: Arc<Node>,
     name: String,
+    /// The session of the caller's locks, if it has any and changes this name.
+    held: Option<SessionId>,
 }
 
 impl Entry {
@@ -40,7 +42,17 @@ impl Mount {
             return Err(Errno::ENAMETOOLONG);
         }
         let name = name.to_str().ok_or(Errno::EILSEQ)?.into();
-        Ok(Entry { directory: self.node(directory)?, name })
+        Ok(Entry { directory: self.node(directory)?, name, held: None })
+    }
+
+    /// Like `entry`, for a name that `thread` adds or removes.
+    pub(crate) fn changed_entry(
+        &self,
+        thread: u32,
+        directory: INodeNo,
+        name: &OsStr,
+    ) -> Result<Entry> {
+        Ok(Entry { held: self.admit(thread)?, ..self.entry(directory, name)? })
     }
 
     pub(crate) async fn lookup(&self, entry: &Entry, thread: u32) -> Result<Arc<Node>> {
@@ -113,7 +125,7 @@ impl Mount {
             };
         }
         let (numbers, asked_at) = (make.numbers, Instant::now());
-        let stats = self.perform(Op::Make(make.into())).await?.stats;
+        let stats = self.perform(entry.held, Op::Make(make.into())).await?.stats;
         let stat = stats.into_iter().next().ok_or(Errno::EIO)?;
         lock(&self.reserved).add_numbers(stat.status.id, numbers);
         let node = self.remember(stat, asked_at);
@@ -152,7 +164,7 @@ impl Mount {
             }
             match self.lookup(&entry, 0).await {
                 Ok(node) => {
-                    let opened = self.open_found(&node, caller, flags).await;
+                    let opened = self.open_found(&node, caller, entry.held, flags).await;
                     opened.inspect_err(|_| self.forget(self.number(node.id), 1))?;
                     return opened.map(|handle| (node, handle));
                 }
@@ -167,6 +179,7 @@ impl Mount {
         &self,
         node: &Arc<Node>,
         caller: fuser::Owner,
+        held: Option<SessionId>,
         flags: i32,
     ) -> Result<Handle> {
         let (attributes, _) = self.attributes(node);
@@ -185,7 +198,7 @@ impl Mount {
         if flags & libc::O_TRUNC != 0 {
             let mut update = Update::default();
             update.size = Some(0);
-            self.set_attributes(node, None, update, caller.uid != 0).await?;
+            self.set_attributes(node, None, held, update, caller.uid != 0).await?;
         }
         Ok(self.open(node, flags & libc::O_ACCMODE != libc::O_RDONLY, 0).await?.0)
     }
@@ -201,6 +214,7 @@ impl Mount {
             let mut make = make.clone();
             (make.id, data.update) = (Some(id), std::mem::take(&mut make.update));
             data.unsent = Some(make);
+            data.held = entry.held;
             drop(data);
             self.mark_dirty(&node);
             node
@@ -216,14 +230,15 @@ impl Mount {
         self.settle(&node).await?;
         lock(&self.reserved).take(entry.directory.id, &entry.name);
         let asked_at = Instant::now();
-        let stats = self.perform(Op::Link(node.id.into(), entry.to_name())).await?.stats;
+        let stats =
+            self.perform(entry.held, Op::Link(node.id.into(), entry.to_name())).await?.stats;
         Ok(self.remember(stats.into_iter().next().ok_or(Errno::EIO)?, asked_at))
     }
 
     pub(crate) async fn remove(&self, entry: Entry, kind: FileType, process: u32) -> Result<()> {
         self.send_unsent().await?;
         let (name, is_directory) = (entry.to_name(), kind == FileType::Directory);
-        self.perform(Op::RemoveBy { name, is_directory, process }).await.map(drop)
+        self.perform(entry.held, Op::RemoveBy { name, is_directory, process }).await.map(drop)
     }
 
     pub(crate) async fn rename(&self, from: Entry, to: Entry, replace: bool) -> Result<()> {
@@ -236,7 +251,8 @@ impl Mount {
             self.settle(&node).await?;
         }
         lock(&self.reserved).take(to.directory.id, &to.name);
-        self.perform(Op::Rename { from: from.to_name(), to: to.to_name(), replace }).await.map(drop)
+        let rename = Op::Rename { from: from.to_name(), to: to.to_name(), replace };
+        self.perform(from.held, rename).await.map(drop)
     }
 }
 

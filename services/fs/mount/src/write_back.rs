@@ -96,7 +96,8 @@ impl Mount {
         let opened = client.open_inode(node.id).await.map_err(errno)?;
         if opened.contents.is_some() {
             file.rewrite_first_chunk().await.map_err(errno)?;
-            self.perform(Self::with_times(node, None, Update::default(), &opened.stat)).await?;
+            let times = Self::with_times(node, None, Update::default(), &opened.stat);
+            self.perform(data.session(), times).await?;
         }
         data.is_on_disks = true;
         Ok(())
@@ -105,7 +106,8 @@ impl Mount {
     async fn send_changes(&self, node: &Node, data: &mut Data, to: Destination) -> Result<Sent> {
         let mut runs = self.change_extents(data, Extents::take);
         let size = node.view().stat.status.size;
-        // A command cannot be fenced, so bytes that are written under a lock go through a primary.
+        // Below feature level 9, the retries of a command outlast its session. The bytes of a locked
+        // file therefore go through a primary.
         if let [(0, bytes)] = &runs[..]
             && data.locks.is_empty()
             && data.upload.is_none()
@@ -169,7 +171,7 @@ impl Mount {
         // A program that rewrites a file in place would have its bytes written twice.
         let layout = node.view().stat.status.layout.filter(|_| data.is_from_empty);
         let Some(layout) = layout else { return Ok(Err(InodeError::NoRoom.into())) };
-        match self.client()?.stage(layout, std::slice::from_ref(bytes)).await {
+        match self.client_in(data.session())?.stage(layout, std::slice::from_ref(bytes)).await {
             Ok(Some(staged)) => self.send_update(node, data, None, Some(staged)).await,
             Ok(None) => Ok(Err(InodeError::NoRoom.into())),
             Err(error) => Ok(Err(error)),
@@ -188,7 +190,7 @@ impl Mount {
         update.contents = contents;
         let stat = node.view().stat.clone();
         let op = Self::with_times(node, data.unsent.clone(), update, &stat);
-        let outcome = self.try_perform_with(op, staged).await?;
+        let outcome = self.try_perform(data.session(), op, staged).await?;
         Ok(outcome.map(|outcome| outcome.stats.into_iter().next().map(Box::new)))
     }
 
@@ -209,7 +211,7 @@ impl Mount {
         make.update = std::mem::take(&mut data.update);
         // Writing the bytes changes this time, so it is set again afterwards.
         data.update.modified = make.update.modified;
-        self.perform(Op::Make(make.into())).await?;
+        self.perform(data.session(), Op::Make(make.into())).await?;
         self.forget_creation(data);
         Ok(())
     }
@@ -234,6 +236,7 @@ impl Mount {
         self.forget_creation(data);
         self.change_extents(data, Extents::take);
         data.update = Update::default();
+        data.held = None;
         lock(&self.dirty).remove(&node.id);
 
         let mut view = node.view();
@@ -266,15 +269,13 @@ impl Mount {
 
     pub(crate) fn file(&self, node: &Node, data: &mut Data) -> Result<File> {
         let client = self.client()?;
-        if data.file.is_none() {
-            data.file =
-                Some(client.file(&Path::of_inode(node.id), &node.view().stat).map_err(errno)?);
+        let session = self.session.id();
+        if data.file.as_ref().is_none_or(|(opened_in, _)| *opened_in != session) {
+            let file = client.file(&Path::of_inode(node.id), &node.view().stat).map_err(errno)?;
+            data.file = Some((session, file));
         }
-        let file = data.file.as_ref().ok_or(Errno::EIO)?;
-        Ok(data
-            .locks
-            .incarnation()
-            .map_or_else(|| file.clone(), |held| self.session.fence(file, held)))
+        let (_, file) = data.file.as_ref().ok_or(Errno::EIO)?;
+        Ok(self.session.fence(file, data.session()))
     }
 
     /// Writes back the files that have had buffered changes for at least `age`. Returns whether

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use fuser::{Errno, WriteFlags};
 use synod_fs_client::File;
-use synod_fs_client::inode::{Make, Update};
+use synod_fs_client::inode::{Make, SessionId, Update};
 use synod_io::sync::lock;
 
 use crate::appends::MAX_APPEND_BYTES;
@@ -44,8 +44,8 @@ pub(crate) struct Data {
     pub(crate) is_from_empty: bool,
     pub(crate) allowance: Allowance,
     pub(crate) upload: Option<Upload>,
-    /// Keeps the lease between writes.
-    pub(crate) file: Option<File>,
+    /// Keeps the lease between the writes of one session, whose end revokes it.
+    pub(crate) file: Option<(SessionId, File)>,
     /// The error of the last lost write, and the number below which handles were open then.
     pub(crate) failure: Option<(Errno, u64)>,
     /// The number below which handles were open when locks were lost.
@@ -56,9 +56,16 @@ pub(crate) struct Data {
     /// The version that the kernel's pages have, if it is known.
     pub(crate) kernel_version: Option<Version>,
     pub(crate) locks: Locks,
+    /// The session in which a writer of the buffered changes had a lock, on any file.
+    pub(crate) held: Option<SessionId>,
 }
 
 impl Data {
+    /// The session whose locks the buffered changes rely on. They are lost with it.
+    pub(crate) fn session(&self) -> Option<SessionId> {
+        self.locks.session().or(self.held)
+    }
+
     /// Fails if locks were lost while `handle` was open. Its program must not read on either.
     pub(crate) fn check_locks(&self, handle: Handle) -> Result<()> {
         if handle.number() < self.unlocked_below { Err(Errno::EIO) } else { Ok(()) }
@@ -85,6 +92,8 @@ impl Data {
 #[derive(Clone, Copy)]
 pub(crate) struct Write {
     handle: Handle,
+    /// The session of the writer's locks.
+    held: Option<SessionId>,
     offset: u64,
     drops_set_id: bool,
     is_synchronous: bool,
@@ -94,12 +103,14 @@ pub(crate) struct Write {
 impl Write {
     pub(crate) fn new(
         handle: Handle,
+        held: Option<SessionId>,
         offset: u64,
         write_flags: WriteFlags,
         open_flags: i32,
     ) -> Self {
         Self {
             handle,
+            held,
             offset,
             drops_set_id: write_flags.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID),
             is_synchronous: open_flags & libc::O_DSYNC != 0,
@@ -110,7 +121,11 @@ impl Write {
 
     /// Whether the write can join those in the buffer.
     fn fits(self, data: &Data) -> bool {
-        self.appends == data.appends || data.extents.count() == 0 && data.upload.is_none()
+        if data.upload.is_none() {
+            return self.appends == data.appends || data.extents.count() == 0;
+        }
+        // An upload that began without a lock would go on in the next session.
+        self.appends == data.appends && (self.held.is_none() || data.held.is_some())
     }
 }
 
@@ -182,6 +197,7 @@ impl Mount {
         }
 
         self.mark_dirty(node);
+        data.held = data.held.or(write.held);
         if data.extents.count() == 0 {
             data.is_from_empty = size == 0;
         }

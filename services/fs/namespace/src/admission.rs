@@ -13,7 +13,7 @@ impl Command {
         match self {
             Self::Change(id, ..) | Self::Inode(id, ..) | Self::Disk(id, _) => Some(*id),
             Self::Lease(request) => Some(request.id),
-            Self::Commit(_) | Self::Duty(..) | Self::Adopt(..) => None,
+            Self::Commit(_) | Self::Duty(..) | Self::Adopt(..) | Self::InSession(..) => None,
         }
     }
 
@@ -26,6 +26,7 @@ impl Command {
             Self::Lease(request) => request.failed.is_some(),
             // Repairs and drains need these. The bytes of a commit are on disk already.
             Self::Commit(_) | Self::Duty(..) | Self::Adopt(..) | Self::Disk(..) => true,
+            Self::InSession(..) => false,
         }
     }
 }

@@ -81,6 +81,8 @@ enum Row {
     EntryClock(EntryClock),
     Delegation(InodeId, Delegation),
     Recall(InodeId, u64),
+    /// This row is present only from feature level 9 on.
+    SessionLease((SessionId, Handle)),
 }
 
 fn rows<'a, K: Clone + 'a, V: Clone + 'a>(
@@ -142,6 +144,7 @@ impl<R: Rules> Namespace<R> {
             .chain(pieces(self.entry_clock.map(Row::EntryClock).into_iter(), 1))
             .chain(pieces(rows(&self.mounts.delegations, Row::Delegation), PIECE_ROWS))
             .chain(pieces(rows(&self.mounts.recalls, Row::Recall), PIECE_ROWS))
+            .chain(pieces(self.mounts.leases.iter().copied().map(Row::SessionLease), PIECE_ROWS))
             .chain(pieces(large, LARGE_PIECE_ROWS))
             .chain(pieces(rows(&self.mounts.sessions, Row::Session), 1))
     }
@@ -193,6 +196,7 @@ impl<R: Rules> Namespace<R> {
             Row::EntryClock(clock) => self.entry_clock = Some(clock),
             Row::Delegation(file, held) => drop(self.mounts.delegations.insert(file, held)),
             Row::Recall(file, uptime_ms) => drop(self.mounts.recalls.insert(file, uptime_ms)),
+            Row::SessionLease(entry) => drop(self.mounts.leases.insert(entry)),
             Row::Handles(first, range) => drop(self.handles.insert(first, range)),
             Row::Arrival(id, time_ms) => drop(self.arrivals.insert(id, time_ms)),
             Row::Vacated(place, uptime_ms) => self.private_names.remember(place, uptime_ms),

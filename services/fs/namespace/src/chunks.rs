@@ -65,5 +65,11 @@ synod_engine::rules! {
         fn lock_recalls_delegation;
         /// A mount grants a lock under a delegation only while its session is certain to last.
         fn delegation_ends_with_session;
+        /// A process that has lost a lock changes no file until it has closed the locked one.
+        fn lost_lock_fences_process;
+        /// The master refuses the commands of a session that has ended.
+        fn ended_session_is_refused;
+        /// The end of a session revokes the leases under which it writes.
+        fn leases_end_with_session;
     }
 }

@@ -12,7 +12,7 @@ use synod_consensus::Epoch;
 use synod_engine::NodeId;
 
 use crate::disks::{DiskCommand, DiskDuty};
-use crate::inode::{InodeError, Op, Outcome, ReservationId};
+use crate::inode::{InodeError, Op, Outcome, ReservationId, SessionId};
 use crate::staging::Spare;
 use crate::{Error, Path};
 
@@ -43,6 +43,23 @@ impl Entry {
         synod_codec::encode(self, &mut bytes);
         bytes.into()
     }
+
+    /// Like `encode`. With a `session`, the command takes effect only while that session lasts.
+    #[must_use]
+    pub fn encode_in(&self, session: Option<SessionId>) -> Bytes {
+        let Some(session) = session else { return self.encode() };
+        Self { now_ms: self.now_ms, command: Command::InSession(session, self.encode()) }.encode()
+    }
+
+    /// The inverse of `encode_in`.
+    pub(crate) fn decode(bytes: &[u8]) -> Option<(Self, Option<SessionId>)> {
+        match synod_codec::decode(bytes).ok()? {
+            Self { command: Command::InSession(session, inner), .. } => {
+                Some((synod_codec::decode(&inner).ok()?, Some(session)))
+            }
+            entry => Some((entry, None)),
+        }
+    }
 }
 
 /// A change of the master's state. Every command is safe to repeat.
@@ -64,6 +81,10 @@ pub enum Command {
     Inode(RequestId, Option<ReservationId>, Op),
     /// A storage node or an operator adds or changes disks: [`Done::Disk`].
     Disk(RequestId, DiskCommand),
+    /// An encoded [`Entry`] that belongs to this session: its response, or [`Done::SessionEnded`].
+    /// Only a server proposes it, from feature level 9 on. A `Command` in place of the bytes would
+    /// let a request nest without a limit.
+    InSession(SessionId, Bytes),
 }
 
 /// A change of the tree, at a path.
@@ -265,4 +286,7 @@ pub enum Done {
     Reserved,
     /// The result of an [`Op::Stage`], and the next spare.
     Staged(Result<Box<Outcome>, InodeError>, Option<Box<Spare>>),
+    /// The command's session has ended. Nothing was changed, and another session may send the same
+    /// request.
+    SessionEnded,
 }

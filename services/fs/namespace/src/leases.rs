@@ -298,7 +298,7 @@ impl<R: Rules> Namespace<R> {
         self.servers.get(&server).is_some_and(|server| server.is_up)
     }
 
-    fn revoke(&mut self, handle: Handle) {
+    pub(crate) fn revoke(&mut self, handle: Handle) {
         if let Some(Grant { slot: Some(slot), .. }) = self.grants.remove(&handle) {
             self.writing.remove(&slot);
         }

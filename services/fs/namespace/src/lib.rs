@@ -26,6 +26,7 @@
 //!
 //! From feature level 7 on, `handles` keeps the proof that a chunk was deleted, and `staging` stores a
 //! new file with one command. From level 8 on, `delegations` lets a mount decide on the locks of a file.
+//! From level 9 on, a mount's commands [name its session](Command::InSession), and end with it.
 //!
 //! A server raises all these flags before it serves. The rules without them only replay old logs.
 //!

@@ -47,6 +47,7 @@ impl Command {
             Self::Lease(request) if request.failed.is_some() => 0,
             Self::Lease(_) => SLOT_BYTES + CHUNK_BYTES,
             Self::Commit(_) | Self::Duty(..) | Self::Adopt(..) | Self::Disk(..) => 0,
+            Self::InSession(..) => usize::MAX,
         }
     }
 }
@@ -152,6 +153,7 @@ impl<R: Rules> Namespace<R> {
             + ARRIVAL_BYTES * self.arrivals.len()
             + 2 * ENTRY_BYTES * self.private_names.vacated.len()
             + SLOT_BYTES * (self.mounts.delegations.len() + self.mounts.recalls.len())
+            + SLOT_BYTES * self.mounts.leases.len()
             + self.open_bytes()
             + self.trash_bytes
             + self.logged.bytes

@@ -5,8 +5,8 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::chunks::Rules;
-use imbl::{OrdMap, Vector};
+use crate::chunks::{Handle, Rules};
+use imbl::{OrdMap, OrdSet, Vector};
 use serde::{Deserialize, Serialize};
 
 use crate::inode::{
@@ -50,6 +50,8 @@ pub(crate) struct Mounts {
     pub(crate) delegations: OrdMap<InodeId, Delegation>,
     /// The files whose delegation was recalled, each with the uptime at that moment.
     pub(crate) recalls: OrdMap<InodeId, u64>,
+    /// The chunks whose lease each session has been given. Empty below feature level 9.
+    pub(crate) leases: OrdSet<(SessionId, Handle)>,
 }
 
 impl Mounts {
@@ -108,6 +110,19 @@ impl<R: Rules> Namespace<R> {
         if self.mounts.sessions.remove(&id).is_some() {
             self.drop_locks(id);
             self.drop_delegations(id);
+            self.revoke_leases_of(id);
+        }
+    }
+
+    /// A write to a chunk server names its lease, and no session. Without the lease it cannot be
+    /// committed, wherever it is by now. Other writers of these chunks ask for a new lease.
+    fn revoke_leases_of(&mut self, id: SessionId) {
+        let leases = self.mounts.leases.clone();
+        for entry @ (_, handle) in leases.range((id, Handle(0))..=(id, Handle(u64::MAX))) {
+            self.mounts.leases.remove(entry);
+            if self.rules.leases_end_with_session() {
+                self.revoke(*handle);
+            }
         }
     }
 
@@ -156,6 +171,9 @@ impl<R: Rules> Namespace<R> {
         }
         for (id, _) in before.reservations.iter().filter(|(_, held)| now_ms > held.until_ms) {
             self.mounts.release(*id);
+        }
+        for entry in before.leases.iter().filter(|(_, handle)| !self.grants.contains_key(handle)) {
+            self.mounts.leases.remove(entry);
         }
         self.expire_recalls();
         if before.orphans.is_empty() {

@@ -342,14 +342,27 @@ impl<R: Rules> StateMachine for Namespace<R> {
     type Frozen = Self;
 
     fn apply(&mut self, _: Index, entry: &[u8]) -> Response {
-        let Entry { now_ms, command } = synod_codec::decode(entry).map_err(|_| Error::Malformed)?;
+        let (Entry { now_ms, command }, session) = Entry::decode(entry).ok_or(Error::Malformed)?;
         self.set_time(now_ms);
+
+        // Another client may hold the locks of an ended session by now. An earlier attempt at this
+        // command may have arrived in time, and its client must learn that.
+        let has_ended = session.is_some_and(|id| !self.mounts.sessions.contains_key(&id));
+        if has_ended && self.rules.ended_session_is_refused() {
+            return self.earlier_response(&command).unwrap_or(Ok(Done::SessionEnded));
+        }
+
         match command {
             Command::Change(id, path, change) => self.once(id, |state| state.change(&path, change)),
             Command::Lease(request) => {
                 // A lease is not remembered, since one write may need several. The id is that of
                 // the write: if it was committed, the client gets its result instead of a lease.
-                self.sessions.recall(request.id).unwrap_or_else(|| self.lease(&request))
+                let done =
+                    self.sessions.recall(request.id).unwrap_or_else(|| self.lease(&request))?;
+                if let (Some(session), Done::Leased(_, lease)) = (session, &done) {
+                    self.mounts.leases.insert((session, lease.handle));
+                }
+                Ok(done)
             }
             Command::Commit(commit) => self.commit(&commit),
             Command::Duty(epoch, duty) => self.apply_duty(epoch, duty),
@@ -358,6 +371,8 @@ impl<R: Rules> StateMachine for Namespace<R> {
                 self.once(id, |state| Ok(state.apply_op(reservation, op)))
             }
             Command::Disk(id, command) => self.once(id, |state| state.apply_disk_command(command)),
+            // `Entry::decode` has removed the only one that is allowed.
+            Command::InSession(..) => Err(Error::Malformed),
         }
     }
 
@@ -385,11 +400,11 @@ impl<R: Rules> StateMachine for Namespace<R> {
     }
 
     fn growth_bytes(&self, entry: &[u8]) -> usize {
-        synod_codec::decode(entry).map_or(0, |entry: Entry| self.growth_of(&entry.command))
+        Entry::decode(entry).map_or(0, |(entry, _)| self.growth_of(&entry.command))
     }
 
     fn uses_disk_reserve(entry: &[u8]) -> bool {
-        synod_codec::decode(entry).is_ok_and(|entry: Entry| entry.command.uses_disk_reserve())
+        Entry::decode(entry).is_some_and(|(entry, _)| entry.command.uses_disk_reserve())
     }
 
     fn freeze(&self) -> Self {

@@ -17,11 +17,11 @@ use bytes::Bytes;
 use futures_util::future::OptionFuture;
 use hyper::upgrade::Upgraded;
 use synod_fs_client::wire::{
-    Connection, Declined, Hello, IDLE, PROTOCOL, Request, TIMEOUT, Verdict, within,
+    Connection, Declined, Hello, IDLE, PROTOCOL, Request, SESSIONS_HEADER, TIMEOUT, Verdict, within,
 };
 use synod_fs_namespace::chunks::{Fault, Handle, MAX_PIECE_BYTES, Stamp, WriteError};
 use synod_fs_namespace::disks::DiskQuery;
-use synod_fs_namespace::inode::{InodeAnswer, InodeQuery};
+use synod_fs_namespace::inode::{InodeAnswer, InodeQuery, SessionId};
 use synod_fs_namespace::objects::ObjectQuery;
 use synod_fs_namespace::{Answer, Path, Query};
 use synod_http::{BufferCharge, Buffers, Caller, RequestContext, refuse};
@@ -128,7 +128,7 @@ impl Node {
                 tracing::debug!(%error, "a connection of the file system has ended");
             }
         });
-        (StatusCode::SWITCHING_PROTOCOLS, headers, named).into_response()
+        (StatusCode::SWITCHING_PROTOCOLS, headers, named, [(SESSIONS_HEADER, "1")]).into_response()
     }
 
     async fn serve(
@@ -148,6 +148,7 @@ impl Node {
         // The report of a disk can list far more chunks than any request of a user has elements.
         let is_node = matches!(&from, Requester::Caller(caller) if caller.is_trusted_as_node());
         let mut largest_bytes = 0;
+        let mut session = None;
         loop {
             let receive = async {
                 // The connection's buffer keeps the size of its largest request.
@@ -165,6 +166,10 @@ impl Node {
                 request = within(IDLE, receive) => request?,
                 _ = stopping.wait_for(|stopping| *stopping) => return Ok(()),
             };
+            if let Request::InSession(id) = request {
+                session = Some(id);
+                continue;
+            }
             if let Requester::Caller(caller) = &mut from {
                 // A connection can outlive the rights with which it was opened.
                 caller.refresh();
@@ -173,7 +178,8 @@ impl Node {
                     is_report(&request) && authorize_by_path(caller, &request).is_ok()
                 });
             }
-            within(2 * IDLE, self.admit(&from, request, buffers, &mut connection)).await?;
+            let admit = self.admit(&from, request, session.take(), buffers, &mut connection);
+            within(2 * IDLE, admit).await?;
             buffers.into_iter().for_each(Buffers::progress);
         }
     }
@@ -183,6 +189,7 @@ impl Node {
         self: &Arc<Self>,
         from: &Requester,
         request: Request,
+        session: Option<SessionId>,
         buffers: Option<&Buffers>,
         to: &mut Connection,
     ) -> io::Result<()> {
@@ -194,7 +201,7 @@ impl Node {
         };
         match (self.authorize(from, &request, path).await?, request) {
             (Verdict::Allowed | Verdict::Unrestricted, request) => {
-                self.answer(from, request, buffers, to).await
+                self.answer(from, request, session, buffers, to).await
             }
             (Verdict::Denied(why), _) => to.deny(&why).await,
             // The client's chunk or lease is outdated. After each of these answers it tries again.
@@ -232,6 +239,7 @@ impl Node {
         self: &Arc<Self>,
         from: &Requester,
         request: Request,
+        session: Option<SessionId>,
         buffers: Option<&Buffers>,
         to: &mut Connection,
     ) -> io::Result<()> {
@@ -247,7 +255,7 @@ impl Node {
             }
             (Request::Command(command), Some((master, caller))) => {
                 crate::publishing::audit(caller, &command);
-                to.send(&master.command(command).await).await
+                to.send(&master.command_in(session, command).await).await
             }
             // A denial of the first step would leave a line in the audit log for each upload.
             (Request::Query(Query::Inode(InodeQuery::MayStage)), Some((_, caller)))
@@ -293,7 +301,9 @@ impl Node {
                 let space = self.on_disk(|store| store.space.measure()).await;
                 to.send(&space.map(|space| self.within_capacity(space))).await
             }
-            (Request::Within(..), _) => Err(io::Error::other("a request is within two paths")),
+            (Request::Within(..) | Request::InSession(_), _) => {
+                Err(io::Error::other("this request cannot be within a path"))
+            }
         }
     }
 

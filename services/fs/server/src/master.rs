@@ -17,7 +17,7 @@ use synod_engine::NodeId;
 use synod_fs_client::wire::Declined;
 use synod_fs_namespace::chunks::RequestId;
 use synod_fs_namespace::disks::{DiskAnswer, DiskCommand, DiskQuery, is_disk};
-use synod_fs_namespace::inode::{InodeAnswer, InodeError, InodeQuery, Op, Subject};
+use synod_fs_namespace::inode::{InodeAnswer, InodeError, InodeQuery, Op, SessionId, Subject};
 use synod_fs_namespace::objects::ObjectOp;
 use synod_fs_namespace::{
     Answer, Command, Done, Drain, Entry, Error, Heartbeat, Namespace, Path, Query, Reports,
@@ -112,9 +112,21 @@ impl Master {
         self.read(Query::Locate(Vec::new())).await.map(drop)
     }
 
-    pub(crate) async fn command(&self, mut command: Command) -> Result<Response, Declined> {
-        // Only the leader's own duties may propose a duty, and only a server skips handles.
-        if matches!(command, Command::Duty(..) | Command::Disk(_, DiskCommand::SkipHandles(_))) {
+    pub(crate) async fn command(&self, command: Command) -> Result<Response, Declined> {
+        self.command_in(None, command).await
+    }
+
+    /// Like `command`. From feature level 9 on, it takes effect only while its `session` lasts.
+    pub(crate) async fn command_in(
+        &self,
+        mut session: Option<SessionId>,
+        mut command: Command,
+    ) -> Result<Response, Declined> {
+        // Only the leader's own duties may propose a duty, and only a server makes the other two.
+        if let Command::Duty(..)
+        | Command::InSession(..)
+        | Command::Disk(_, DiskCommand::SkipHandles(_)) = command
+        {
             return Ok(Err(Error::Malformed));
         }
         lock(&self.turnover).admit(&command)?;
@@ -125,6 +137,13 @@ impl Master {
         {
             return Err(Declined::Refused("this needs feature level 8".into()));
         }
+        let level = lock(&self.cluster_state).as_ref().map(|cluster| cluster.level);
+        if session.is_some() && level.is_none() {
+            // A guess would either drop the fence, or stop an older member.
+            return Err(Declined::Refused("the file system is starting".into()));
+        }
+        session.take_if(|_| level < Some(FeatureLevel::FENCES));
+
         if self.makes_long_path(&command).await {
             return Ok(Err(Error::BadPath));
         }
@@ -134,7 +153,6 @@ impl Master {
                 &**op
         {
             // An older member could not apply the newer command, whichever a client has sent.
-            let level = lock(&self.cluster_state).as_ref().map(|cluster| cluster.level);
             let remove = match level >= Some(FeatureLevel::APPS) {
                 true => ObjectOp::RemoveAndHide,
                 false => ObjectOp::Remove,
@@ -160,7 +178,7 @@ impl Master {
         let mut entry = Entry { now_ms: 0, command };
         loop {
             entry.now_ms = synod_io::clock::stamp_ms();
-            match self.propose(&entry).await? {
+            match self.propose(&entry, session).await? {
                 Ok(Done::Reserved) if started_at.elapsed() < RESERVED_TIMEOUT => {
                     sleep(RESERVED_PAUSE).await;
                 }
@@ -174,14 +192,18 @@ impl Master {
         }
     }
 
-    async fn propose(&self, entry: &Entry) -> Result<Response, Declined> {
+    async fn propose(
+        &self,
+        entry: &Entry,
+        session: Option<SessionId>,
+    ) -> Result<Response, Declined> {
         self.pressure.admit(&entry.command)?;
         self.skip_handles_once().await?;
         let _turn = match quota::admit_object(self, &entry.command).await? {
             Ok(turn) => turn,
             Err(refusal) => return Ok(refusal),
         };
-        let encoded = entry.encode();
+        let encoded = entry.encode_in(session);
         let _memory = match quota::admit(self, &entry.command, &encoded).await? {
             Ok(reservation) => reservation,
             Err(refusal) => return Ok(refusal),

@@ -313,12 +313,17 @@ fn authorize_by(caller: &Caller, request: &Request, locate: Locate<'_>) -> Resul
         Request::DiskSpace => may(caller, Kind::Read, &Path::root()),
         Request::Push(_) => caller.may(Kind::Write.on(FS, Names::Any)),
         Request::Command(
-            Command::Lease(_) | Command::Commit(_) | Command::Duty(..) | Command::Adopt(..),
+            Command::Lease(_)
+            | Command::Commit(_)
+            | Command::Duty(..)
+            | Command::Adopt(..)
+            | Command::InSession(..),
         )
         | Request::Write(..)
         | Request::Prepare(_)
         | Request::Authorize(_)
         | Request::Read(..)
+        | Request::InSession(_)
         | Request::Within(..) => require_node(),
     }
 }

@@ -375,10 +375,36 @@ async fn a_fenced_file_sends_no_write_after_its_session_is_lost() {
     let (_cluster, client) = start(1, "").await;
     let session = Session::begin(&client, Duration::from_mins(1)).await.unwrap();
     let file = client.create(&path("/f"), SMALL).await.unwrap();
-    let fenced = session.fence(&file, session.confirm().await.unwrap());
+    let fenced = session.fence(&file, Some(session.id()));
     fenced.write(0, b"held".to_vec()).await.unwrap();
     session.abandon();
     let late = fenced.write(0, b"late".to_vec()).await;
     assert!(matches!(late, Err(Error::Inode(InodeError::SessionEnded))), "{late:?}");
     assert_eq!(read(&client, "/f").await.unwrap(), b"held");
+}
+
+#[tokio::test]
+#[ignore = "ci: starts real processes"]
+async fn the_master_refuses_the_changes_of_a_session_whose_client_knows_of_no_loss() {
+    let (_cluster, client) = start(1, "").await;
+    let file = client.create(&path("/f"), SMALL).await.unwrap();
+    for is_command in [false, true] {
+        let session = Session::begin(&client, Duration::from_mins(10)).await.unwrap();
+        let held = Some(session.id());
+        let fenced = session.fence(&file, held);
+        fenced.write(0, b"held".to_vec()).await.unwrap();
+
+        // This stops the renewals, so the client believes in its session, and keeps its lease.
+        session.end().await.unwrap();
+        let late = match is_command {
+            true => session.client(held).truncate(&path("/f"), 0).await.map(drop),
+            false => fenced.write(0, b"late".to_vec()).await,
+        };
+        assert_eq!(late, Err(Error::Inode(InodeError::SessionEnded)));
+        assert_eq!(read(&client, "/f").await.unwrap(), b"held");
+
+        // A change that relies on no lock goes on in a new session.
+        session.fence(&file, None).write(0, b"free".to_vec()).await.unwrap();
+        assert_ne!(Some(session.id()), held);
+    }
 }

@@ -6,6 +6,7 @@ mod contents;
 mod costs;
 mod everyday;
 mod failures;
+mod fence;
 mod locks;
 mod names;
 mod sqlite;

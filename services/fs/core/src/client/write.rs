@@ -13,6 +13,7 @@ use synod_engine::{Instant, NodeId};
 use synod_fs_namespace::chunks::{
     Handle, Lease, Payload, Position, RequestId, Version, Write, WriteError,
 };
+use synod_fs_namespace::inode::InodeError;
 use synod_fs_namespace::{Done, Error as Refusal, InodeId, LeaseRequest, Response, Target};
 
 use super::Peers;
@@ -174,6 +175,7 @@ impl PieceWrite {
             }
             Ok(Done::Written(offset)) => Step::Done(Ok(offset)),
             Ok(Done::Inode(Err(error))) => Step::Done(Err(error.into())),
+            Ok(Done::SessionEnded) => Step::Done(Err(InodeError::SessionEnded.into())),
             Ok(_) => Step::Done(Err(Error::unexpected())),
             Err(temporary @ (Refusal::TooFewServers | Refusal::NoHolder)) => {
                 self.retry(temporary.to_string(), now)

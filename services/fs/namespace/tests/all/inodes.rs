@@ -391,3 +391,35 @@ fn others_wait_for_a_reserved_directory_until_it_is_released_or_expires() {
         assert!(matches!(master.change(&inside, create.clone()), Ok(Done::Changed(_))));
     }
 }
+
+#[test]
+fn an_ended_session_changes_nothing_and_does_not_return() {
+    let in_session = |session, command| {
+        Command::InSession(SessionId(session), Entry { now_ms: 1, command }.encode())
+    };
+    let mut master = Master::new();
+    let id = master.make(file(name("/f")));
+    master.perform(renew(1, &[], 0)).unwrap();
+    let in_time = in_session(1, Command::Inode(master.id(), None, resize(id, 1)));
+    let first_response = master.apply(in_time.clone());
+    let write = RequestId { session: 2, number: 0 };
+    let target = Target::Index(0);
+    let request = LeaseRequest { id: write, file: id, target, failed: None, avoid: Vec::new() };
+    let leased = master.apply(in_session(1, Command::Lease(request.clone())));
+    let Ok(Done::Leased(_, lease)) = leased else { panic!("{leased:?}") };
+
+    master.wait(20_000);
+    assert_eq!(master.apply(in_time), first_response);
+    assert_eq!(master.commit(&lease, Some(10)), Err(Error::Superseded));
+    let renewal = Command::Inode(master.id(), None, renew(1, &[], 0));
+    let truncation = Command::Inode(master.id(), None, resize(id, 0));
+    for late in [renewal, Command::Lease(request), truncation.clone()] {
+        assert_eq!(master.apply(in_session(1, late)), Ok(Done::SessionEnded));
+    }
+    assert_eq!(master.stat(id).unwrap().status.size, 1);
+
+    // The next session may repeat a request that was refused.
+    master.apply(Command::Inode(write, None, renew(2, &[], 0))).unwrap();
+    master.apply(in_session(2, truncation)).unwrap();
+    assert_eq!(master.stat(id).unwrap().status.size, 0);
+}

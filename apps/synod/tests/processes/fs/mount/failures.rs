@@ -1,17 +1,18 @@
 //! A mount whose cluster is unreachable.
 
 use std::fs::{self, File};
-use std::io::Write;
+use std::io::{Read, Write};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal};
 use tokio::time::sleep;
 
 use super::{Errno, Mount, errno, runs_here};
 use crate::cluster::{Ran, until};
 use crate::fs::faults::leader;
 use crate::fs::{healthy, noise, start};
+use crate::signals;
 
 /// Starts `dd`, which reports an error of `close`, and waits until it has written to its file.
 pub(super) async fn start_writer(mount: &Mount, name: &str) -> Child {
@@ -121,4 +122,46 @@ async fn calls_in_flight_outlast_a_crash_of_all_nodes_and_take_effect_once() {
         assert_eq!(ran.code, Some(0), "{name}: {ran:?}");
         assert_eq!(mounts[0].text(&format!("{name}.log")), "1\n2\n");
     }
+}
+
+#[tokio::test]
+#[ignore = "ci: needs FUSE"]
+async fn only_a_fatal_signal_ends_a_program_that_waits_in_a_hard_mount() {
+    if !runs_here(&["dd", "sh"]) {
+        return;
+    }
+    let (mut cluster, _) = start(1, "").await;
+    let mount = Mount::start(&cluster, "a", &["--hard"]);
+    mount.write("file", "text");
+    let mut writer = start_writer(&mount, "log").await;
+    cluster.kill_all();
+    writer.stdin.as_ref().unwrap().write_all(b"more").unwrap();
+
+    let wait = |call: &str| {
+        let script = format!("trap : USR1; echo; {call}");
+        let mut command = Command::new("sh");
+        command.args(["-c", &script]).arg(&mount.dir).stdout(Stdio::piped());
+        let mut shell = command.spawn().unwrap();
+        shell.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+        shell
+    };
+    let mut killed = [": <$0/file", ": >$0/new", "echo $0/*", "exec stat -f $0"].map(wait);
+    let mut survivor = wait("test -f $0/file");
+
+    // A caught signal uses up the kernel's only interrupt of a request.
+    sleep(Duration::from_millis(500)).await;
+    for shell in killed[..3].iter().chain([&survivor]) {
+        signals::send(Pid::from_child(shell), Signal::USR1).unwrap();
+    }
+    sleep(Duration::from_millis(500)).await;
+
+    // The writer must also close its file, whose bytes the cluster does not have.
+    for program in killed.iter_mut().chain([&mut writer]) {
+        program.kill().unwrap();
+        until("the program has ended", async || program.try_wait().unwrap()).await;
+    }
+    assert_eq!(survivor.try_wait().unwrap(), None);
+    cluster.run_all();
+    assert!(survivor.wait().unwrap().success());
+    assert_eq!(mount.text("log"), "datamore");
 }

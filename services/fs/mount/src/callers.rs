@@ -1,0 +1,140 @@
+//! Finds out through `/proc` whether the thread behind a request holds a lock, or is being killed.
+//! The kernel gives the number 0 for a thread outside the mount's PID namespace.
+
+use std::cell::OnceCell;
+use std::collections::{HashMap, HashSet};
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use rustix::fs::{AtFlags, CWD, StatxFlags, makedev, statx};
+use synod_fs_client::InodeId;
+use synod_fs_client::fence::Fence;
+use synod_fs_client::inode::{InodeError, Lock, LockFamily, SessionId};
+use synod_io::sync::lock;
+
+use crate::errno::{Result, errno};
+use crate::files::Handle;
+use crate::mount::Mount;
+
+/// Time for which the facts about a thread are used. Its number may later go to another.
+const VALID: Duration = Duration::from_secs(1);
+/// The kernel's flag for a thread that exits because its process ends.
+const PF_SIGNALED: u64 = 0x400;
+
+/// The numbers of a device and an inode.
+type Identity = (u64, u64);
+
+/// The facts about a thread. Each is read when it is first needed, and is `None` if that has failed.
+#[derive(Default)]
+struct Thread {
+    process: OnceCell<Option<u32>>,
+    files: OnceCell<Option<HashSet<Identity>>>,
+}
+
+#[derive(Default)]
+pub(crate) struct Callers {
+    pub(crate) fence: Fence,
+    /// The mount's device number.
+    pub(crate) device: Option<u64>,
+    threads: HashMap<u32, Thread>,
+    cleared_at: Option<Instant>,
+}
+
+impl Callers {
+    fn expire(&mut self) {
+        if self.cleared_at.is_none_or(|at| at.elapsed() >= VALID) {
+            self.threads.clear();
+            self.cleared_at = Some(Instant::now());
+        }
+    }
+
+    /// The process of a thread, or the thread itself if that is unknown.
+    pub(crate) fn process_of(&mut self, thread: u32) -> u32 {
+        self.expire();
+        let facts = self.threads.entry(thread).or_default();
+        facts.process.get_or_init(|| read_process(thread)).unwrap_or(thread)
+    }
+
+    /// Records that `thread` has closed a descriptor of this lock `owner`.
+    pub(crate) fn closed(&mut self, thread: u32, file: InodeId, owner: u64) {
+        self.fence.closed(file, owner);
+        if let Some(facts) = self.threads.get_mut(&thread) {
+            facts.files.take();
+        }
+    }
+}
+
+impl Mount {
+    /// Admits a change by `thread`. Returns the session of its locks, in which the change must be sent.
+    ///
+    /// # Errors
+    /// `EIO` if these locks are known to be lost.
+    pub(crate) fn admit(&self, thread: u32) -> Result<Option<SessionId>> {
+        let mut callers = lock(&self.callers);
+        callers.expire();
+        let Callers { fence, device, threads, .. } = &mut *callers;
+        let Thread { process, files } = threads.entry(thread).or_default();
+
+        // A thread about which nothing is known may hold any lock.
+        let is_caller =
+            |holder| process.get_or_init(|| read_process(thread)).is_none_or(|own| own == holder);
+        let has_open = |file: InodeId| {
+            let files = files.get_or_init(|| read_files(thread)).as_ref();
+            files.zip(*device).is_none_or(|(files, device)| files.contains(&(device, file.0)))
+        };
+        match fence.session_of(self.session.id(), is_caller, has_open) {
+            Some(held) if self.session.has_lost(held.0) => {
+                Err(errno(InodeError::SessionEnded.into()))
+            }
+            held => Ok(held),
+        }
+    }
+
+    /// Records a lock that a program has got or freed.
+    pub(crate) fn note_lock(&self, file: InodeId, handle: Handle, set: Lock) {
+        let mut callers = lock(&self.callers);
+        callers.fence.set(file, handle.number(), set, self.session.certain_id());
+        if set.family == LockFamily::Flock {
+            // After `exec 9>file; flock 9`, a shell holds a lock that another process has taken.
+            callers.cleared_at = None;
+        }
+    }
+}
+
+fn read_process(thread: u32) -> Option<u32> {
+    let status = read_text(&format!("/proc/{thread}/status"))?;
+    status.lines().find_map(|line| line.strip_prefix("Tgid:")?.trim().parse().ok())
+}
+
+fn read_files(thread: u32) -> Option<HashSet<Identity>> {
+    let descriptors = fs::read_dir(format!("/proc/{thread}/fd")).ok()?.flatten();
+    let files: HashSet<_> = descriptors.filter_map(|entry| identify(&entry.path())).collect();
+    // A mount without the right to trace the thread may list its descriptors, and follow none.
+    (!files.is_empty()).then_some(files)
+}
+
+/// Uses the kernel's cached attributes. A request to this mount would wait for its own sender.
+pub(crate) fn identify(path: &Path) -> Option<Identity> {
+    let stat = statx(CWD, path, AtFlags::STATX_DONT_SYNC, StatxFlags::INO).ok()?;
+    Some((makedev(stat.stx_dev_major, stat.stx_dev_minor), stat.stx_ino))
+}
+
+/// Whether a signal ends the thread's process, so that no result of a request can reach it.
+pub(crate) fn is_killed(thread: u32) -> bool {
+    let stat = read_text(&format!("/proc/{thread}/stat")).unwrap_or_default();
+    // The fields are numbered as in proc_pid_stat(5). The second is a name, which may have spaces.
+    let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields).split_whitespace();
+    let field = |number: usize| fields.clone().nth(number - 3)?.parse::<u64>().ok();
+    let [flags, pending, exit_status] = [9, 31, 52].map(|number| field(number).unwrap_or(0));
+
+    // The kernel adds SIGKILL to the pending signals of each thread that is to end. That signal is
+    // gone when the thread closes its files. After a plain `exit`, their writes must be waited for.
+    pending & (1 << (libc::SIGKILL - 1)) != 0
+        || flags & PF_SIGNALED != 0 && libc::WIFSIGNALED(exit_status as i32)
+}
+
+/// These files include the program's name, which need not be UTF-8.
+fn read_text(path: &str) -> Option<String> {
+    Some(String::from_utf8_lossy(&fs::read(path).ok()?).into())
+}
