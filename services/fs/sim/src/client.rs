@@ -1,6 +1,6 @@
 //! Drives the client's state machines over the simulated network.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
@@ -16,6 +16,7 @@ use synod_fs_core::client::write::{self, LeaseCache, Piece, PieceWrite};
 use synod_fs_core::server::audit::Locations;
 use synod_fs_core::{Error, Sizes};
 use synod_fs_namespace::chunks::{Chunk, Fault, Handle, Stamp, WriteError};
+use synod_fs_namespace::inode::SessionId;
 use synod_fs_namespace::{Answer, Command, Entry, InodeId, Query, Response};
 
 use crate::disk::{CHUNK_BYTES, SIZES};
@@ -35,6 +36,8 @@ pub(crate) struct Client {
     pub(crate) world: Rc<World>,
     /// The timeout of one operation, including its retries.
     timeout: Duration,
+    /// The session to which the commands belong.
+    pub(crate) session: Cell<Option<SessionId>>,
     masters: RefCell<Masters<NodeId>>,
     peers: RefCell<Peers>,
 }
@@ -45,7 +48,7 @@ impl Client {
         let mut masters = Masters::new(addresses.into());
         masters.connected(&addresses[0], None);
         let (masters, peers) = (RefCell::new(masters), RefCell::new(Peers::new(near)));
-        Self { world: world.clone(), timeout, masters, peers }
+        Self { world: world.clone(), timeout, session: Cell::new(None), masters, peers }
     }
 
     pub(crate) async fn command(&self, command: Command) -> Result<Response, Error> {
@@ -92,7 +95,7 @@ impl Client {
     }
 
     async fn command_until(&self, command: Command, deadline: Instant) -> Result<Response, Error> {
-        let entry = Entry { now_ms: 0, command }.encode();
+        let entry = Entry { now_ms: 0, command }.encode_in(self.session.get());
         match self.master(MasterRequest::Write(entry), deadline).await? {
             MasterReply::Written(Outcome::Done(response)) => Ok(response),
             _ => unreachable!("a command has a response"),

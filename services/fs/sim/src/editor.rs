@@ -58,6 +58,9 @@ impl World {
         if self.wants_level_8 && editor.perform(Op::EnableLevel8).await.is_some() {
             self.start_lockers([editor.create().await.id, editor.create().await.id]);
         }
+        if self.wants_level_9 {
+            self.start_fenced_mounts(editor.create().await.id, editor.create().await.id);
+        }
         let mut file = editor.create().await;
         while !self.is_calm.get() {
             match self.below(8) {

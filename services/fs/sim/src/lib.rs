@@ -13,6 +13,7 @@
 //! | `workload`, `editor`, `operator`, `faults` | reads and writes; truncation; drains and upgrades; crashes and bad disks |
 //! | `objects`, `packer` | puts, copies and multipart uploads; packs of small files |
 //! | `lockers` | mounts that lock files, take delegations and stall |
+//! | `fences` | programs that change one file under the lock of another, on mounts that stall |
 //! | `checker` | the invariants |
 //! | `scale` | [`repair_lost_disk`]: the master alone, with up to thousands of modelled disks |
 //! | `lab` | [`LAB`]: the same servers and client under the control of the lab |
@@ -22,6 +23,7 @@ mod client;
 mod disk;
 mod editor;
 mod faults;
+mod fences;
 mod journal;
 mod lab;
 mod lockers;

@@ -130,3 +130,12 @@ fn a_lock_granted_beside_a_delegation_is_found() {
 fn a_delegation_that_outlives_its_session_is_found() {
     finds("delegation_ends_with_session", "Locks Exclude Each Other");
 }
+
+#[test]
+#[ignore = "ci: computes for several seconds"]
+fn each_gap_in_the_fence_of_a_lost_lock_is_found() {
+    for rule in ["lost_lock_fences_process", "ended_session_is_refused", "leases_end_with_session"]
+    {
+        finds(rule, "A Lost Lock Changes Nothing");
+    }
+}

@@ -65,6 +65,9 @@ pub const POINTS: &[&str] = &[
     "journal full",
     "lock granted under a delegation",
     "delegation recalled",
+    "change made under a lock",
+    "change stopped by the mount's fence",
+    "change of an ended session refused",
 ];
 
 /// Time after the last fault within which all damage must be repaired.

@@ -34,6 +34,8 @@ pub(crate) struct World {
     pub(crate) wants_level_7: bool,
     /// Whether such a run has the delegations of feature level 8.
     pub(crate) wants_level_8: bool,
+    /// Whether such a run has the fenced sessions of feature level 9.
+    pub(crate) wants_level_9: bool,
     /// Whether faults and new work have stopped.
     pub(crate) is_calm: Cell<bool>,
     pub(crate) tasks: Scheduler,
@@ -77,6 +79,7 @@ impl World {
             wants_level_7: plan.seed % 3 == 1 && stage.is_none(),
             // Like all locks of a mount, delegations need clocks that run at similar rates.
             wants_level_8: plan.seed % 6 == 2 && plan.mix.name != Mix::BAD_CLOCKS.name,
+            wants_level_9: plan.seed % 6 == 4,
             is_calm: Cell::new(false),
             tasks: Scheduler::default(),
             network: RefCell::default(),
