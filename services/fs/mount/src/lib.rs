@@ -19,7 +19,7 @@
 //! | `fuse`, `dispatch` | the table of the kernel's requests; running and answering them |
 //! | `mount`, `node` | the shared state; an inode that the kernel knows |
 //! | `callers` | the thread behind a request: its locks, and whether it is being killed |
-//! | `tree`, `reserved`, `listing` | names; reserved directories; open directories |
+//! | `tree`, `encoding`, `reserved`, `listing` | names; those that are not UTF-8; reserved directories; open directories |
 //! | `attributes`, `owners`, `errno` | attributes, and conversions for the kernel |
 //! | `files`, `lookups`, `contents` | opening and reading; one question for each `open`; reading ahead |
 //! | `writes`, `extents`, `space` | buffering, while there is room |
@@ -34,6 +34,7 @@ mod callers;
 mod contents;
 mod delegations;
 mod dispatch;
+mod encoding;
 mod errno;
 mod extents;
 mod files;

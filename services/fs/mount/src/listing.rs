@@ -9,6 +9,7 @@ use synod_io::sync::lock;
 use tokio::sync::OwnedMutexGuard;
 
 use crate::attributes::file_type;
+use crate::encoding::to_local;
 use crate::errno::{Result, errno};
 use crate::mount::Mount;
 
@@ -29,7 +30,7 @@ impl Listing {
     /// Adds the entries from `offset` on to `reply`.
     pub(crate) fn list(&self, offset: usize, mut reply: ReplyDirectory) {
         for (index, (number, kind, name)) in self.entries.iter().enumerate().skip(offset) {
-            if reply.add(*number, index as u64 + 1, *kind, name) {
+            if reply.add(*number, index as u64 + 1, *kind, to_local(name)) {
                 break;
             }
         }
@@ -94,7 +95,7 @@ impl Mount {
             if reply.add_with_ttls(
                 *number,
                 next,
-                name,
+                to_local(name),
                 &time,
                 &name_time,
                 &attributes,

@@ -10,6 +10,7 @@ use synod_fs_client::{Access, InodeId, SNAPSHOTS, Status};
 use synod_io::sync::lock;
 
 use crate::attributes::{SET_GID, now};
+use crate::encoding::to_stored;
 use crate::errno::{Result, errno};
 use crate::files::Handle;
 use crate::mount::Mount;
@@ -38,10 +39,9 @@ pub(crate) struct New {
 
 impl Mount {
     pub(crate) fn entry(&self, directory: INodeNo, name: &OsStr) -> Result<Entry> {
-        if name.len() > 255 {
-            return Err(Errno::ENAMETOOLONG);
-        }
-        let name = name.to_str().ok_or(Errno::EILSEQ)?.into();
+        // The first check bounds the work of encoding.
+        let stored = (name.len() <= 255).then(|| to_stored(name));
+        let name = stored.filter(|name| name.len() <= 255).ok_or(Errno::ENAMETOOLONG)?;
         Ok(Entry { directory: self.node(directory)?, name, held: None })
     }
 

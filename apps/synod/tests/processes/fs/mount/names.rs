@@ -1,6 +1,8 @@
 //! Names, links, attributes and rights on mounts.
 
+use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::Path;
 use std::process::Command;
@@ -143,4 +145,36 @@ async fn a_secure_cluster_is_mounted_with_the_rights_of_its_user() {
         let ran = secure.with(&[], &format!("fs mount {words}"), "");
         assert!(ran.code != Some(0) && ran.out.is_empty(), "{words}: {ran:?}");
     }
+}
+
+#[tokio::test]
+#[ignore = "ci: needs FUSE"]
+async fn names_that_are_not_utf8_keep_their_bytes_and_have_a_name_for_other_clients() {
+    if !runs_here(&["rsync", "diff"]) {
+        return;
+    }
+    let (cluster, _) = start(1, "").await;
+    let [a, b] = ["a", "b"].map(|name| Mount::start(&cluster, name, &[]));
+    let name = OsStr::from_bytes;
+    let source = cluster.path("source");
+    fs::create_dir_all(source.join(name(b"\xff"))).unwrap();
+    let names: [&[u8]; 6] =
+        [b"caf\xe9", b"caf\xe8", b"caf\xc3\xa9", b"caf%E9", b"not-utf8~caf%E9", b"\xff/\xfe"];
+    for (number, bytes) in names.into_iter().enumerate() {
+        fs::write(source.join(name(bytes)), number.to_string()).unwrap();
+    }
+    symlink(name(b"caf\xe9"), source.join(name(b"link\xe9"))).unwrap();
+
+    let copied = run(Command::new("rsync").arg("-a").arg(&source).arg(&a.dir));
+    assert_eq!(copied.code, Some(0), "{copied:?}");
+    let copy = b.path("source");
+    let compared =
+        run(Command::new("diff").args(["-r", "--no-dereference"]).args([&source, &copy]));
+    assert_eq!(compared.code, Some(0), "{compared:?}");
+    assert_eq!(fs::read(copy.join(name(b"link\xe9"))).unwrap(), b"0");
+
+    fs::rename(copy.join(name(b"caf\xe9")), b.dir.join(name(b"th\xe9"))).unwrap();
+    assert_eq!(fs::metadata(a.dir.join(name(b"th\xe9"))).unwrap().len(), 1);
+    assert_eq!(cluster.synod_with_long_timeout(&["fs", "cat", "/not-utf8~th%E9"]).out, "0");
+    assert_eq!(errno(File::create(a.dir.join(name(&[0xe9; 83])))), Some(Errno::NAMETOOLONG));
 }
