@@ -149,6 +149,7 @@ impl Cluster {
         }
         outdated.truncate((app.settings().parallel as usize).saturating_sub(in_flight));
         waiting.append(&mut outdated);
+        waiting.retain(|instance| !app.is_held_back(*instance));
         waiting
     }
 }

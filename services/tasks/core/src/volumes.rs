@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use synod_lifecycle::Problem;
 
-use crate::{AgentId, AgentInfo, App, AppSpec, Cluster, Obstacle, Text};
+use crate::{AgentId, AgentInfo, App, AppSpec, Cluster, Obstacle, RolloutState, Text};
 
 /// The attribute with the random id of an agent's folder of volumes. Unlike the agent's id, it stays
 /// when the agent is declared gone.
@@ -45,6 +45,16 @@ impl App {
     /// rollback, but bind nothing.
     pub(crate) fn home(&self, instance: u32) -> Option<&Home> {
         self.extras.homes.get(&instance).filter(|_| self.spec.has_volume())
+    }
+
+    /// Whether an instance gets no new task, because a failed version could convert its volume too.
+    /// This ends with the next update or rollback, or when all tasks of that version are ready.
+    pub(crate) fn is_held_back(&self, instance: u32) -> bool {
+        let mut slots = self.slots.range(..self.instances).map(|(_, slot)| slot);
+        self.is_in(RolloutState::Failed)
+            && self.home(instance).is_some()
+            && self.slots.get(&instance).is_some_and(|slot| slot.version != self.version())
+            && slots.any(|slot| slot.version == self.version() && !slot.is_ready())
     }
 }
 

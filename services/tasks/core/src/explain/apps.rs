@@ -37,6 +37,9 @@ impl Cluster {
                 Some(wait_ms @ 1..) => {
                     format!("; it starts again in {} s", wait_ms.div_ceil(1_000))
                 }
+                Some(0) if app.is_held_back(*number) => {
+                    "; to protect its volume, it waits for `apply` or `rollback`".into()
+                }
                 Some(0) | None => String::new(),
             };
             let why = end.message.as_deref().unwrap_or("no reason was given");

@@ -317,3 +317,26 @@ fn a_failed_version_that_exits_with_0_takes_no_further_volume() {
     assert_eq!(outcome(&mut sim), (RolloutState::Failed, 2));
     assert!(matches!(&sim.running()[..], [task] if old.contains(task)));
 }
+
+#[test]
+fn a_failed_version_does_not_take_the_volume_of_an_old_task_that_ends() {
+    let (mut sim, options) = (machines(2), AppOptions::default());
+    submit(&mut sim, with_volume(Good, 1), &options).unwrap();
+    sim.pass(3_000);
+    let untouched = sim.running().into_iter().find(|task| task.starts_with("db.1.")).unwrap();
+    submit(&mut sim, with_volume(Crashing, 2), &options).unwrap();
+    sim.pass(30_000);
+    assert_eq!(outcome(&mut sim), (RolloutState::Failed, 2));
+
+    sim.crash(&untouched);
+    sim.pass(30_000);
+    sim.change_master();
+    sim.pass(30_000);
+    assert_eq!(sim.view().registry.apps[&"db".into()].slots[&1].version, 1);
+    assert!(sim.explain("db").contains("to protect its volume"));
+
+    submit(&mut sim, with_volume(Good, 3), &options).unwrap();
+    sim.pass(5_000);
+    assert_eq!(outcome(&mut sim), (RolloutState::Done, 3));
+    assert_eq!(sim.running().len(), 2);
+}
