@@ -57,6 +57,10 @@ fn only_a_name_or_a_flag_shows_whether_there_is_a_header() {
             assert!(out.is_empty() && errors.contains("--no-header"), "{command}: {errors}");
         }
     }
+    for text in ["city\tcountry\nRome\tIT\n", "city country\nRome IT\n", "city\nRome\n"] {
+        let (out, errors) = over("in", text, "count -c 1");
+        assert!(out.is_empty() && errors.contains("--no-header"), "{text:?}: {errors}");
+    }
     check("city,2020\nRome,5\n", "count -c 2020", "5\t1\n", "");
     check(text, "count -c 1 --header", "Rome\t1\n", "");
     check(text, "count -c city", "Rome\t1\n", "");

@@ -97,7 +97,7 @@ impl Row {
         matches!(&self.names[..], [_, count] if count.parse::<u64>().is_ok())
     }
 
-    fn has_number(&self) -> bool {
+    pub(super) fn has_number(&self) -> bool {
         self.names.iter().any(|name| is_number(name))
     }
 

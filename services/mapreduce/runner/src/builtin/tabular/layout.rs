@@ -158,7 +158,8 @@ impl Layout {
         let mut layout = Self::new(Syntax::Csv(csv));
         // Tabs that only indent or align text leave a field empty. So does a count of empty keys.
         let may_be_aligned = first.filled() < sample.width() && !first.is_count();
-        let may_be_header = starts_with_names(&sample.rows);
+        // Each record of a count has a number, so the next job reads it without a flag.
+        let may_be_header = !first.has_number();
         layout.doubt(
             &lines[first.start..first.end - 1],
             [(may_be_aligned, Doubt::Separator), (may_be_header, Doubt::Header)],
@@ -180,7 +181,11 @@ impl Layout {
 
         let rows: Vec<_> =
             first_lines(lines).take(2).map(|line| text_row(line, separator)).collect();
-        let may_be_header = options.has_header.is_none() && starts_with_names(&rows);
+        let may_be_header = match options.format {
+            None => rows.first().is_some_and(|first| !first.has_number()),
+            // The user has asked for plain text, which seldom has a header.
+            Some(_) => options.has_header.is_none() && starts_with_names(&rows),
+        };
         let may_be_csv = options.format.is_none() && most_lines_have(&SEPARATORS, lines)
             || separator.is_none() && has_csv_extension(file);
         layout.doubt(
