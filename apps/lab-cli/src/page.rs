@@ -1,7 +1,7 @@
 //! The port of the lab's page, and the browser that shows it.
 
 use std::borrow::Cow;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind, IsTerminal};
 
 use clap::Args;
 use synod_lab_server::Server;
@@ -40,7 +40,7 @@ impl PageArgs {
     /// Prints the page's address, and opens it in a browser.
     pub(crate) fn announce(&self, url: &str, host: Host) {
         (host.print)(url);
-        if synod_io::host::is_private(std::io::stderr()) {
+        if io::stderr().is_terminal() {
             note(synod_lab_server::offer_link(url));
         }
         if !self.no_open

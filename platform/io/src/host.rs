@@ -1,4 +1,4 @@
-//! The machine's name, and its user's browser and terminal.
+//! The machine's name, and its user's browser.
 
 use std::env;
 use std::ffi::OsString;
@@ -36,39 +36,8 @@ pub fn open_in_browser(url: &str) -> io::Result<()> {
     started.map(drop).map_err(|error| io::Error::other(format!("{}: {error}", opener.display())))
 }
 
-/// Whether a secret may be printed to this output: it is neither systemd's journal, nor a file that
-/// other users may read. Where a pipe leads is unknown.
-#[cfg(unix)]
-pub fn is_private(output: impl std::os::fd::AsFd) -> bool {
-    use rustix::fs::{FileType, fstat};
-
-    let Ok(status) = fstat(output) else { return false };
-    let is_file = FileType::from_raw_mode(status.st_mode) == FileType::RegularFile;
-    let is_journal =
-        env::var("JOURNAL_STREAM") == Ok(format!("{}:{}", status.st_dev, status.st_ino));
-    !(is_journal || is_file && status.st_mode & 0o044 != 0)
-}
-
-/// Windows has no modes that would tell.
-#[cfg(not(unix))]
-pub fn is_private<T>(_: T) -> bool {
-    false
-}
-
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
-    use std::os::unix::fs::PermissionsExt;
-
-    #[test]
-    fn a_file_that_others_may_read_is_no_private_output() {
-        let file = tempfile::tempfile().unwrap();
-        for (mode, expected) in [(0o600, true), (0o640, false), (0o604, false)] {
-            file.set_permissions(PermissionsExt::from_mode(mode)).unwrap();
-            assert_eq!(super::is_private(&file), expected, "{mode:o}");
-        }
-        assert!(super::is_private(std::io::pipe().unwrap().1));
-    }
-
     #[test]
     fn the_name_is_the_one_that_linux_reports() {
         let reported = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap();

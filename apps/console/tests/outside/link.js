@@ -18,9 +18,10 @@ const RELAY = `process.setuid(65533);
 export default async function ({ page, cluster }) {
   const children = [];
   const start = (program, words) => children[children.push(spawn(program, words, cluster.options)) - 1];
-  /** The link that a command prints, by way of a relay. */
-  const linkOf = async (command, output = "stderr") => {
-    for await (const line of createInterface({ input: start(cluster.program, command.split(" "))[output] })) {
+  /** The link that a command prints to a terminal, by way of a relay. */
+  const linkOf = async (command) => {
+    const terminal = start("script", ["-qfec", `exec '${cluster.program}' ${command}`, "/dev/null"]);
+    for await (const line of createInterface({ input: terminal.stdout })) {
       if (!line.startsWith("Under WSL: ")) continue;
       const link = new URL(line.split(" ")[2]);
       link.port = await once(start(process.execPath, ["-e", RELAY, link.port]).stdout, "data");
@@ -30,7 +31,7 @@ export default async function ({ page, cluster }) {
   };
   try {
     const link = await linkOf("ui --no-open");
-    assert.equal((await linkOf("up --show", "stdout")).search, link.search);
+    assert.equal((await linkOf("up --show")).search, link.search);
     await useConsole(page, cluster, link);
     await visitOtherSite(page, link);
 

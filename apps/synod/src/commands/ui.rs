@@ -1,6 +1,6 @@
 //! `synod ui`: prints the address of the web console, and opens it in a browser.
 
-use std::io;
+use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use clap::Args;
@@ -10,7 +10,6 @@ use synod_cli::output::print_json;
 use synod_cli::program::program;
 use synod_cli::target::{ClusterArgs, Target};
 use synod_cli::{note, outln};
-use synod_io::host::is_private;
 use synod_net::http::{Client, Request, Timeouts, link};
 use synod_tls::Connector;
 
@@ -39,7 +38,7 @@ pub(crate) async fn run(args: UiArgs) -> Result<Exit> {
         outln!("{url}");
         if is_secure {
             note!("{}", how_to_log_in(""));
-        } else if is_private(io::stderr())
+        } else if io::stderr().is_terminal()
             && let Some(offer) = offer_link(&address).await
         {
             note!("{offer}");

@@ -143,16 +143,10 @@ async fn ui_prints_the_address_of_a_running_node_and_opens_it() {
     for arguments in [&["ui", "--no-open"][..], &["ui"]] {
         let ran = run(cluster.command(arguments).env("BROWSER", &browser));
         assert_eq!((ran.code, &ran.out), (Some(0), &url), "{ran:?}");
-        assert!(ran.err.contains(&format!("Under WSL: {}?token=", url.trim())), "{ran:?}");
+        assert!(!ran.err.contains("token"), "a pipe may lead to a log: {ran:?}");
     }
     let read = async || std::fs::read_to_string(&opened).ok().filter(|text| !text.is_empty());
     assert_eq!(until("the browser has run", read).await, url);
-
-    // Other users can read this log, so it gets no token.
-    let log = std::fs::File::create(cluster.path("log")).unwrap();
-    log.set_permissions(std::fs::Permissions::from_mode(0o644)).unwrap();
-    assert!(cluster.command(&["ui", "--no-open"]).stderr(log).output().unwrap().status.success());
-    assert_eq!(std::fs::read_to_string(cluster.path("log")).unwrap(), "");
 
     cluster.kill_all();
     assert_eq!(cluster.synod(&["ui", "--no-open"]).code, Some(5));

@@ -71,8 +71,13 @@ async fn only_the_owner_gets_a_link_and_only_its_path_with_its_cookie_admits() {
     let send = async |line: &str, headers: &str| {
         send_as_other_user(&cluster.https[0], line, headers).await
     };
-    let printed = cluster.synod(&["ui", "--no-open"]).err;
-    let token = printed.trim().split_once("?token=").unwrap().1;
+
+    // Only a terminal gets the link.
+    let mut terminal = synod_of("script".as_ref(), &cluster.path(""));
+    terminal.env("SHELL", "/bin/sh").env("PROGRAM", env!("CARGO_BIN_EXE_synod"));
+    terminal.args(["-qec", r#""$PROGRAM" ui --cluster cluster.toml --no-open"#, "/dev/null"]);
+    let printed = run(&mut terminal).out;
+    let token = printed.split_once("?token=").unwrap().1.split_whitespace().next().unwrap();
 
     let redirect = send(&format!("GET /status?token={token}"), "").await;
     let header = |name| redirect.lines().find_map(|line| line.strip_prefix(name)).unwrap();

@@ -29,8 +29,8 @@ pub fn token() -> String {
     format!("{:032x}", *TOKEN)
 }
 
-/// The line that offers the page at `url`, which has no query, with a token. Print it only to an
-/// output that [is private](synod_io::host::is_private).
+/// The line that offers the page at `url`, which has no query, with a token. Print it only to a
+/// terminal: a pipe may lead to a log that others read, as with `tee` or in a container.
 #[must_use]
 pub fn offer(url: &str, token: &str) -> String {
     let (page, fragment) = url.split_at(url.find('#').unwrap_or(url.len()));

@@ -1,5 +1,6 @@
 //! The addresses and example commands of a local cluster, in full or as a summary for one screen.
 
+use std::io::{self, IsTerminal};
 use std::path::Path;
 use std::slice;
 
@@ -52,7 +53,7 @@ impl<'a> Guide<'a> {
 
         // A secure cluster has logins instead.
         if cluster.tls.is_none()
-            && synod_io::host::is_private(std::io::stdout())
+            && io::stdout().is_terminal()
             && let Some(http) = guide.http_address()
         {
             guide.link = crate::commands::ui::offer_link(http).await;
