@@ -13,6 +13,7 @@ mod memory;
 mod migration;
 mod mvcc;
 mod owners;
+mod paths;
 mod plain_port;
 mod queues;
 mod removed_user;

@@ -119,6 +119,17 @@ impl Create<'_> {
     pub const CONTAINER: i32 = 4;
     pub const PERSISTENT_WITH_TTL: i32 = 5;
     pub const PERSISTENT_SEQUENTIAL_WITH_TTL: i32 = 6;
+
+    /// Whether a number is appended to the path.
+    #[must_use]
+    pub fn is_sequential(&self) -> bool {
+        matches!(
+            self.flags,
+            Self::PERSISTENT_SEQUENTIAL
+                | Self::EPHEMERAL_SEQUENTIAL
+                | Self::PERSISTENT_SEQUENTIAL_WITH_TTL
+        )
+    }
 }
 
 impl<'a> Request<'a> {

@@ -56,15 +56,6 @@ fn owner(create: &Create<'_>, session: i64) -> Result<Owner, Error> {
     }
 }
 
-fn is_sequential(create: &Create<'_>) -> bool {
-    matches!(
-        create.flags,
-        Create::PERSISTENT_SEQUENTIAL
-            | Create::EPHEMERAL_SEQUENTIAL
-            | Create::PERSISTENT_SEQUENTIAL_WITH_TTL
-    )
-}
-
 impl Transaction<'_> {
     /// Runs a request of `batch`, and appends the body of its answer. A failure changes nothing.
     pub(crate) fn run(
@@ -146,7 +137,7 @@ impl Transaction<'_> {
 
         // The path is validated with its number, so `/parent/` is valid for a sequential node.
         let mut path = String::from(create.path);
-        if is_sequential(create) {
+        if create.is_sequential() {
             path += &format!("{:010}", parent.created);
         }
         path::validate(&path)?;

@@ -200,6 +200,10 @@ impl<'a> Access<'a> {
         // Curator follows the list of servers on its own.
         let may_read = |path: &str| path == CONFIG || may(Kind::Read, path);
         match request {
+            // The path is only the beginning of the name: `/app` creates the sibling `/app0000000001`.
+            Request::Create(create) if create.is_sequential() => {
+                caller.may(Kind::Write.on(NAME, Names::One(create.path.as_bytes()))).is_ok()
+            }
             Request::Create(Create { path, .. })
             | Request::Delete { path, .. }
             | Request::SetData { path, .. }
