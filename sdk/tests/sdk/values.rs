@@ -435,20 +435,14 @@ mod after {
     }
 }
 
-trait Order: Serialize + DeserializeOwned + Clone + PartialEq + Send + 'static {
-    fn seat(self) -> u32;
-}
-
-impl Order for before::Order {
-    fn seat(self) -> u32 {
-        let Self::Buy { seat } = self;
+impl From<before::Order> for u32 {
+    fn from(before::Order::Buy { seat }: before::Order) -> Self {
         seat
     }
 }
 
-impl Order for after::Order {
-    fn seat(self) -> u32 {
-        let Self::Purchase { place } = self;
+impl From<after::Order> for u32 {
+    fn from(after::Order::Purchase { place }: after::Order) -> Self {
         place
     }
 }
@@ -463,18 +457,21 @@ impl<T> Default for Orders<T> {
     }
 }
 
-impl<T: Order> Service for Orders<T> {
+impl<T> Service for Orders<T>
+where
+    T: Into<u32> + Serialize + DeserializeOwned + Clone + PartialEq + Send + 'static,
+{
     type Command = T;
     type Response = ();
     type Query = T;
     type Answer = usize;
 
     fn apply(&mut self, order: T) {
-        self.0.push(order.seat());
+        self.0.push(order.into());
     }
 
     fn read(&self, order: T) -> usize {
-        let seat = order.seat();
+        let seat: u32 = order.into();
         self.0.iter().filter(|kept| **kept == seat).count()
     }
 }
