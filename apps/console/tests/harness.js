@@ -12,6 +12,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
+import { connect } from "node:tls";
 import axe from "axe-core";
 import { chromium } from "playwright-core";
 
@@ -171,6 +172,18 @@ export async function logInAs(page, cluster, user, url = cluster.url) {
 export async function openAsRoot(page, cluster, address) {
   await logInAs(page, cluster, "root");
   await page.goto(`${cluster.url}/#/${address}`);
+}
+
+/** Runs a Lua script in a secure cluster, in a database of Redis that no other scenario uses. */
+export async function fillRedis(cluster, database, script) {
+  const user = `filler${database}`;
+  await cluster.run("roles", "grant", "filler", "read,write", "redis");
+  await cluster.feed("long-enough\n", "users", "add", user, "--role", "filler", "--password");
+  const { hostname, port } = new URL(`redis://${cluster.nodes[0].redis.client}`);
+  const socket = connect(Number(port), hostname, { ca: readFileSync(join(cluster.dir, "synod-data/certs/ca.pem")) });
+  socket.write(`AUTH ${user} long-enough\r\nSELECT ${database}\r\n`);
+  socket.write(`*3\r\n$4\r\nEVAL\r\n$${Buffer.byteLength(script)}\r\n${script}\r\n$1\r\n0\r\nQUIT\r\n`);
+  assert.equal((await socket.toArray()).join(""), "+OK\r\n+OK\r\n$-1\r\n+OK\r\n");
 }
 
 /** Delays the page's requests that match `pattern` until the returned function is called. */

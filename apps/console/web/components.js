@@ -249,12 +249,19 @@ let sentEntries = Promise.resolve();
 function sendEntry(input, send) {
   const text = input.value;
   input.value = "";
-  sentEntries = sentEntries.then(send).catch((error) => {
-    // The field may hold the next entry by now, so the failed one stays in a notice.
-    const close = button("Close", () => failed.remove());
-    const lines = h("div", { class: "lines" }, h("p", null, describe(error)), command(text, "text"), close);
-    const failed = toasts.appendChild(notice("bad", lines));
-  });
+  // The field may hold the next entry by the time that this one fails.
+  sentEntries = sentEntries.then(send).catch((error) => keepText(describe(error), text));
+}
+
+/**
+ * Shows typed text that is neither stored nor in a field, until the user closes it.
+ * @param {string} why
+ * @param {string} text
+ */
+export function keepText(why, text) {
+  const close = button("Close", () => kept.remove());
+  const lines = h("div", { class: "lines" }, h("p", null, why), command(text, "text"), close);
+  const kept = toasts.appendChild(notice("bad", lines));
 }
 
 /** @param {Child} label @param {Kind | ""} kind */

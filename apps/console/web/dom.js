@@ -17,7 +17,9 @@ export const submittedTexts = new WeakMap();
  * @returns {(HTMLInputElement | HTMLTextAreaElement)[]}
  */
 export function textFields(parent) {
-  return [...parent.querySelectorAll("input"), ...parent.querySelectorAll("textarea")];
+  // The value of a checkbox is "on", which differs from its empty default.
+  const inputs = [...parent.querySelectorAll("input")].filter(({ type }) => type !== "checkbox");
+  return [...inputs, ...parent.querySelectorAll("textarea")];
 }
 
 /**

@@ -1,7 +1,7 @@
 // Components for browsing and editing keys, rows and files.
 
 import { hexDump, toBytes, toText, visible } from "./bytes.js";
-import { button, form, output, submitButton } from "./components.js";
+import { button, form, keepText, output, submitButton } from "./components.js";
 import { chooseFiles, confirmDanger, inform, saveFile } from "./dialog.js";
 import { h } from "./dom.js";
 import { formatBytes } from "./format.js";
@@ -184,6 +184,26 @@ export function valueInput(text, rows = 6, readonly = false) {
 }
 
 /**
+ * Runs `save`, and keeps what is typed meanwhile if the page then shows something else: a value that
+ * another client has written since, or a failure. That text may not stay in the editor, because the
+ * next save would overwrite a value that the user has never seen.
+ * @param {() => Promise<void>} save
+ */
+async function keepingLaterText(save) {
+  /** @type {Map<HTMLTextAreaElement, string>} */
+  const typed = new Map();
+  const note = (/** @type {Event} */ { target }) => {
+    if (target instanceof HTMLTextAreaElement && target.closest(".editor")) typed.set(target, target.value);
+  };
+  addEventListener("input", note);
+  await save().finally(() => removeEventListener("input", note));
+
+  for (const [area, text] of typed) {
+    if (!area.isConnected || area.value !== text) keepText("What you typed during the save is not stored:", text);
+  }
+}
+
+/**
  * A form that edits a value. One that a text area would alter or handle slowly can only be
  * replaced from a file.
  * @param {object} options
@@ -191,9 +211,8 @@ export function valueInput(text, rows = 6, readonly = false) {
  * @param {Uint8Array<ArrayBuffer>} options.bytes
  * @param {((value: Blob) => Promise<void>) | null} options.save resolves once the page shows the saved value; null
  *   if the user may only read
- * @param {boolean} [options.isFinal] whether saving removes this editor
  */
-export function valueEditor({ name, bytes, save, isFinal }) {
+export function valueEditor({ name, bytes, save }) {
   const text = bytes.length <= MAX_EDITED_BYTES ? toText(bytes) : null;
   // A text area turns every carriage return into a line feed.
   const isEditable = text !== null && !text.includes("\r");
@@ -208,10 +227,10 @@ export function valueEditor({ name, bytes, save, isFinal }) {
     const error = wasJson ? jsonError(typed) : null;
     if (error && !(await confirmDanger("This is no longer valid JSON", "Save anyway", () => {}, h("p", null, error))))
       return;
-    await save?.(new Blob([typed]));
+    await keepingLaterText(async () => save?.(new Blob([typed])));
   };
   return form(
-    { class: "editor", key: name, submit, isFinal },
+    { class: "editor", key: name, submit },
     isEditable ? valueInput(text, Math.min(Math.max(text.split("\n").length + 1, 8), 24), !save) : preview(bytes),
     h(
       "div",

@@ -47,9 +47,9 @@ function run(session) {
   // All tabs share the login, and a hidden one does not poll.
   const tabs = new BroadcastChannel(`synod-${session.cluster}-${session.node}`);
   const actions = {
-    logIn: async () => (await mayDiscard()) && ended.abort("login"),
+    logIn: async () => (await mayReload("Log in")) && ended.abort("login"),
     async logOut() {
-      if (!(await mayDiscard()) || !(await mayEndUploads())) return;
+      if (!(await mayReload("Log out"))) return;
       await request("/console/session", { method: "DELETE" });
       tabs.postMessage("logout");
       ended.abort();
@@ -123,9 +123,12 @@ async function mayLeave({ oldURL }) {
   return false;
 }
 
-async function mayEndUploads() {
-  if (uploads.size === 0) return true;
-  return confirmDanger(`Log out, and cancel ${plural(uploads.size, "upload")}?`, "Log out", () => {});
+/** Asks before an action that loads the console anew loses work. @param {"Log in" | "Log out"} action */
+async function mayReload(action) {
+  if (!(await mayDiscard())) return false;
+  return (
+    uploads.size === 0 || confirmDanger(`${action}, and cancel ${plural(uploads.size, "upload")}?`, action, () => {})
+  );
 }
 
 /** @param {Page} page @param {Session} session @param {Monitor} monitor */

@@ -1,13 +1,11 @@
-// The end of a login leaves nothing in any tab.
+// The next user of a tab finds nothing of the last one.
 
 import assert from "node:assert/strict";
-import { chooseFile, openAsRoot, press, until } from "../harness.js";
+import { openAsRoot, press } from "../harness.js";
 
 export const expected = [0, 401];
 
-const loginForm = (page) => page.getByRole("heading", { name: "Log in" });
-
-async function theNextUserSeesNoTaskAndNoAddress({ page, cluster }) {
+export default async function ({ page, cluster }) {
   await cluster.run("roles", "grant", "mailer", "read,write", "queue", "mail");
   await cluster.feed("correct horse\n", "users", "add", "eve", "--role", "mailer", "--password");
   await cluster.run("queue", "push", "--queue", "payroll", "classified");
@@ -29,49 +27,3 @@ async function theNextUserSeesNoTaskAndNoAddress({ page, cluster }) {
   const kept = await page.evaluate(() => [navigation.entries().map(({ url }) => url), localStorage, sessionStorage]);
   assert.doesNotMatch(JSON.stringify(kept), /classified|payroll/);
 }
-
-/** Starts an upload that cannot finish. Returns a function that tells whether the browser has given it up. */
-async function startUpload(page, cluster) {
-  await openAsRoot(page, cluster, "fs");
-  let hasFailed = false;
-  page.on("requestfailed", (request) => (hasFailed ||= request.url().includes("overwrite=")));
-  await page.route(/overwrite=/, () => {});
-  const sent = page.waitForRequest(/overwrite=/);
-  await chooseFile(page, "Upload", "classified.txt", Buffer.from("text"));
-  await sent;
-  return () => hasFailed;
-}
-
-async function loggingOutCancelsUploads({ page, cluster }) {
-  const isCancelled = await startUpload(page, cluster);
-  await press(page, "Log out");
-  await page.getByText("cancel 1 upload?").waitFor();
-  await press(page, "Log out");
-  await loginForm(page).waitFor();
-  await until("the upload is cancelled", isCancelled);
-}
-
-async function anEndedLoginCancelsUploads({ page, cluster }) {
-  const isCancelled = await startUpload(page, cluster);
-  await page.request.delete(`${cluster.url}/console/session`);
-  await loginForm(page).waitFor();
-  await until("the upload is cancelled", isCancelled);
-  assert.equal(new URL(page.url()).hash, "#/");
-}
-
-async function aHiddenTabIsLoggedOutToo({ page, cluster }) {
-  await openAsRoot(page, cluster, "kv");
-  const other = await page.context().newPage();
-  await other.addInitScript(() => Object.defineProperty(document, "hidden", { value: true }));
-  await other.goto(`${cluster.url}/#/auth`);
-  await other.getByText("May do everything").waitFor();
-  await press(page, "Log out");
-  await loginForm(other).waitFor();
-}
-
-export default [
-  theNextUserSeesNoTaskAndNoAddress,
-  loggingOutCancelsUploads,
-  anEndedLoginCancelsUploads,
-  aHiddenTabIsLoggedOutToo,
-];

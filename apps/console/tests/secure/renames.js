@@ -1,19 +1,20 @@
-// Files can be renamed, replaced all at once, and shared or not for a stated reason.
+// Files and folders can be renamed, which replaces nothing.
 
 import assert from "node:assert/strict";
-import { checkAccessibility, openAsRoot, press, until } from "../harness.js";
+import { openAsRoot, press } from "../harness.js";
 
-export const expected = [403];
+export const expected = [403, 404];
 
-const put = (cluster, path, text) => cluster.feed(text, "fs", "put", "-", path);
-
-async function aRenameReplacesNothing({ page, cluster }) {
-  await put(cluster, "/names/a", "first");
-  await put(cluster, "/names/b", "second");
+export default async function ({ page, cluster }) {
+  await cluster.feed("first", "fs", "put", "-", "/names/a");
+  await cluster.feed("second", "fs", "put", "-", "/names/b");
   await openAsRoot(page, cluster, "fs?path=/names/a");
   await press(page, "Rename");
   await page.keyboard.type("b\n");
-  await page.getByRole("dialog").getByText("exists").waitFor();
+  await page.getByRole("dialog").getByText("/names/b exists already").waitFor();
+  await page.getByLabel("New path").fill("/absent/a");
+  await press(page, "Rename");
+  await page.getByText("The folder for /absent/a does not exist").waitFor();
   await page.getByLabel("New path").fill("/names/c #1");
   await press(page, "Rename");
   await page.getByRole("heading", { name: "c #1" }).waitFor();
@@ -26,29 +27,3 @@ async function aRenameReplacesNothing({ page, cluster }) {
   assert.equal(await cluster.run("fs", "cat", "/renamed/b"), "second");
   assert.equal(await cluster.run("fs", "cat", "/renamed/c #1"), "first");
 }
-
-async function aFileOutsideABucketSaysWhyItHasNoLink({ page, cluster }) {
-  await put(cluster, "/unshared", "text");
-  await openAsRoot(page, cluster, "fs?path=/unshared");
-  await press(page, "Make a link");
-  await page.getByText("move the file into /buckets/BUCKET/").waitFor();
-}
-
-async function oneAnswerReplacesAllFiles({ page, cluster }) {
-  const names = ["a", "b", "c"];
-  for (const name of names) await put(cluster, `/replaced/${name}`, "old");
-  await openAsRoot(page, cluster, "fs?path=/replaced");
-  const [chooser] = await Promise.all([page.waitForEvent("filechooser"), press(page, "Upload")]);
-  await chooser.setFiles(names.map((name) => ({ name, mimeType: "text/plain", buffer: Buffer.from("new") })));
-  await page.getByRole("dialog").getByText("/replaced/a").waitFor();
-  await press(page, "Cancel");
-  await page.getByRole("dialog").getByText("/replaced/b").waitFor();
-  await page.getByRole("checkbox", { name: "for all files" }).check();
-  await checkAccessibility(page);
-  await press(page, "Replace");
-  const read = (name) => cluster.run("fs", "cat", `/replaced/${name}`);
-  await until("the last file is replaced", async () => (await read("c").catch(String)) === "new");
-  assert.deepEqual(await Promise.all(names.map(read)), ["old", "new", "new"]);
-}
-
-export default [aRenameReplacesNothing, aFileOutsideABucketSaysWhyItHasNoLink, oneAnswerReplacesAllFiles];

@@ -48,6 +48,12 @@ fn a_browser_of_no_known_user_works_with_the_printed_links() {
     in_browser("console", &["outside"]);
 }
 
+#[test]
+#[ignore = "long: needs Chromium, for minutes"]
+fn the_details_of_forms_and_pages_work_in_a_browser_with_a_login() {
+    in_browser("console", &["--secure", "details"]);
+}
+
 /// Sends a request with a task for the queue as its body. Returns the whole response.
 fn send(address: &str, line: &str, headers: &[&str]) -> String {
     let (host, body) = (format!("host: {address}"), r#"{"work":"w"}"#);

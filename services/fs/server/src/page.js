@@ -3,18 +3,8 @@
 
 import { MAX_PREVIEW_BYTES, RequestError, button, card, chooseFiles, crumbs, describe, dialog } from "/console/kit.js";
 import { empty, facts, field, form, formatBytes, formatTime, h, header, hint, icon, iconButton } from "/console/kit.js";
-import {
-  meter,
-  pager,
-  plural,
-  preview,
-  shellQuote,
-  submitButton,
-  table,
-  toast,
-  upload,
-  uploads,
-} from "/console/kit.js";
+import { meter, pager, plural, preview, shellQuote, submitButton, table, toast } from "/console/kit.js";
+import { upload, uploads } from "/console/kit.js";
 import { badge, formatCount, isImage, locate, notice, output, prefixLinks, toDatum, visible } from "/console/kit.js";
 import { fetchEndpoint, linkButton, showBuckets } from "./fs-buckets.js";
 import { fetchEntries, sortingColumn } from "./fs-listing.js";
@@ -122,8 +112,17 @@ function downloadLink(path, hasLabel) {
 function renameButton(page, path, afterwards) {
   const submit = async (/** @type {FormData} */ data) => {
     const destination = String(data.get("to"));
+    if (!destination.startsWith("/")) throw new Error("the new path must start with /");
     // With any option but OVERWRITE, WebHDFS refuses a name that is taken, and gives the reason.
-    await page.request(url(path, "RENAME", { destination, renameoptions: "NONE" }), { method: "PUT" });
+    const address = url(path, "RENAME", { destination, renameoptions: "NONE" });
+    const response = await page.request(address, { method: "PUT", allow: [403, 404] });
+    if (!response.ok) {
+      // The node's messages name the old path, also if the new one is the problem.
+      const { RemoteException: refusal, error } = await response.json();
+      if (refusal?.exception === "FileAlreadyExistsException") throw new Error(`${destination} exists already`);
+      if (response.status === 404) throw new Error(`the folder for ${destination} does not exist, or ${path} is gone`);
+      throw new RequestError(response.status, refusal?.message ?? error);
+    }
     toast(`Renamed to ${visible(destination)}`);
     afterwards(destination);
   };

@@ -227,12 +227,7 @@ async function showRow(page, keyspace, key) {
   const editors = values.map((bytes, index) =>
     card(
       [values.length > 1 ? `Sibling ${index + 1}` : "Value", h("small", null, about(bytes, ttlMs[index]))],
-      valueEditor({
-        name: visible(key),
-        bytes,
-        save: mayWrite ? (body) => save(body, index) : null,
-        isFinal: values.length > 1,
-      }),
+      valueEditor({ name: visible(key), bytes, save: mayWrite ? (body) => save(body, index) : null }),
     ),
   );
   page.show(
