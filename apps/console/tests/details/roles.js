@@ -1,6 +1,8 @@
 // Only one request creates a role, and new rights reach an open console.
 
 import assert from "node:assert/strict";
+import { rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { logInAs } from "../harness.js";
 
 async function oneOfSeveralRequestsCreatesARole({ page, cluster }) {
@@ -16,6 +18,15 @@ async function oneOfSeveralRequestsCreatesARole({ page, cluster }) {
   assert.match((await create("no name", "a")).Err, /a name has/);
 }
 
+async function noRoleIsCreatedBeforeEtcdsUsersAreLoaded({ page, cluster }) {
+  await logInAs(page, cluster, "root");
+  const marker = join(cluster.dir, "synod-data/node1/adopting.json");
+  writeFileSync(marker, "");
+  const sent = page.request.post(`${cluster.url}/auth/change?new_role`, { data: { grant: ["early", []] } });
+  const answer = await (await sent.finally(() => rmSync(marker))).json();
+  assert.deepEqual(answer, { Err: "the members are still taking over etcd's data" });
+}
+
 async function newRightsReachTheMenu({ page, cluster }) {
   await cluster.run("roles", "grant", "growing", "read", "kv");
   await cluster.run("users", "add", "gil", "--role", "growing");
@@ -26,4 +37,4 @@ async function newRightsReachTheMenu({ page, cluster }) {
   await page.getByRole("link", { name: "Files" }).waitFor();
 }
 
-export default [oneOfSeveralRequestsCreatesARole, newRightsReachTheMenu];
+export default [oneOfSeveralRequestsCreatesARole, noRoleIsCreatedBeforeEtcdsUsersAreLoaded, newRightsReachTheMenu];

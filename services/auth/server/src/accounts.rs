@@ -1,8 +1,10 @@
 //! Access to users and roles for the etcd API, and for other changes that depend on the current rights.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use synod_cluster::directory::is_adopting;
 use synod_consensus::Refusal;
 use synod_http::{Accounts, Pending};
 use synod_io::task::spawn_blocking;
@@ -23,6 +25,7 @@ pub(crate) struct GroupAccounts {
     /// Lets one password be hashed at a time, since each takes 19 MiB.
     hashing: Arc<Semaphore>,
     keeper: Option<Arc<Keeper>>,
+    node_dir: PathBuf,
 }
 
 impl GroupAccounts {
@@ -30,13 +33,19 @@ impl GroupAccounts {
         group: Group,
         enforced: watch::Receiver<bool>,
         keeper: Option<Arc<Keeper>>,
+        node_dir: PathBuf,
     ) -> Self {
-        Self { group, enforced, hashing: Semaphore::new(1).into(), keeper }
+        Self { group, enforced, hashing: Semaphore::new(1).into(), keeper, node_dir }
     }
 
     /// Applies `grant` only if `role` does not exist. A batch holds for one revision of the rights,
     /// so no other change comes between the check and the grant.
     pub(crate) async fn add_role(&self, role: &str, grant: &Command) -> Outcome<Response> {
+        // An adoption takes any earlier batch for the one with etcd's users, and would skip them.
+        if is_adopting(&self.node_dir) {
+            return Outcome::Done(Err("the members are still taking over etcd's data".into()));
+        }
+
         let mut refused = None;
         for _ in 0..MAX_PROPOSALS {
             let Some(rights) = self.current_rights().await else { break };

@@ -1,5 +1,6 @@
 //! Changes and listings of rights over HTTP, at any node, and the lines that changes leave in the audit log.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,9 +48,10 @@ pub(crate) fn shown(
     enforced: watch::Receiver<bool>,
     services: &[&'static str],
     keeper: Option<Arc<Keeper>>,
+    node_dir: PathBuf,
 ) -> Hosted {
     let mut guard = Guard::new(rights.clone());
-    let accounts = Arc::new(GroupAccounts::new(group.clone(), enforced, keeper.clone()));
+    let accounts = Arc::new(GroupAccounts::new(group.clone(), enforced, keeper.clone(), node_dir));
     guard.accounts = Some(accounts.clone());
 
     tokio::spawn(open(group.clone()));

@@ -43,7 +43,8 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMes
         let Some(group) = node.group(group) else { return Ok(Front::default()) };
         let keeper = file.tls.as_ref().map(|_| Keeper::new(file, group.clone(), rights.clone()));
         let keeper = keeper.transpose()?;
-        let shown = Some(shown(group, rights, enforced, &services, keeper.clone()));
+        let shown =
+            Some(shown(group, rights, enforced, &services, keeper.clone(), file.dir.clone()));
         let start =
             |servers: &Attachment<'_>| keeper.into_iter().for_each(|own| own.start(servers.http));
         Ok(Front { shown, stop: None, attach: Some(Box::new(start)) })
