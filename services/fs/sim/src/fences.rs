@@ -37,6 +37,8 @@ struct Mount {
     session: Option<SessionId>,
     fence: Fence<Without>,
     leases: LeaseCache,
+    /// The same on all mounts, since locks of different families do not conflict.
+    family: LockFamily,
     locked: InodeId,
     guarded: InodeId,
     /// The chunk of `guarded` that this mount writes. The other mount leaves its lease alone.
@@ -48,6 +50,7 @@ struct Mount {
 impl World {
     pub(crate) fn start_fenced_mounts(self: &Rc<Self>, locked: InodeId, guarded: InodeId) {
         let last_taken = Rc::<Cell<u32>>::default();
+        let family = [LockFamily::Posix, LockFamily::Flock][self.below(2) as usize];
         for index in 0..MOUNTS {
             let mount = Mount {
                 world: self.clone(),
@@ -55,6 +58,7 @@ impl World {
                 session: None,
                 fence: Fence::new(self.rules),
                 leases: LeaseCache::default(),
+                family,
                 locked,
                 guarded,
                 index,
@@ -110,7 +114,7 @@ impl Mount {
     /// Locks, makes two changes, and closes the locked file.
     async fn transact(&mut self, session: SessionId) {
         let world = self.world.clone();
-        let family = [LockFamily::Posix, LockFamily::Flock][world.below(2) as usize];
+        let family = self.family;
         let mode = LockMode::Exclusive;
         let lock = Lock { session, owner: HANDLE, family, mode, first: 0, last: 0, pid: PARENT };
         let free = Lock { mode: LockMode::Free, ..lock };

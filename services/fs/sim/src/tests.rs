@@ -72,10 +72,14 @@ fn a_larger_cluster_repairs_a_lost_disk_faster() {
 /// Asserts that some run without `rule` ends in `harm`, and that the same seed passes with the
 /// rule.
 fn finds(rule: &str, harm: &str) {
+    finds_among(0..1_000, rule, harm);
+}
+
+fn finds_among(mut seeds: impl Iterator<Item = u64>, rule: &str, harm: &str) {
     let without = Without::named(RULES, &[rule]).unwrap();
     let shows =
         |seed: &u64| format!("{:?}", run(plan(*seed), without).report.verdict).contains(harm);
-    let seed = (0..1_000).find(shows).unwrap_or_else(|| panic!("no run without {rule}: {harm}"));
+    let seed = seeds.find(shows).unwrap_or_else(|| panic!("no run without {rule}: {harm}"));
     println!("without {rule}: seed {seed}");
     assert!(run(plan(seed), Without::default()).report.verdict.is_sound());
 }
@@ -136,6 +140,7 @@ fn a_delegation_that_outlives_its_session_is_found() {
 fn each_gap_in_the_fence_of_a_lost_lock_is_found() {
     for rule in ["lost_lock_fences_process", "ended_session_is_refused", "leases_end_with_session"]
     {
-        finds(rule, "A Lost Lock Changes Nothing");
+        // Only these seeds reach feature level 9.
+        finds_among((4..1_000).step_by(6), rule, "A Lost Lock Changes Nothing");
     }
 }
