@@ -23,8 +23,15 @@ use tokio::time::timeout;
 
 use crate::exit::{Exit, Failure};
 
-/// Kills its argument once its input is closed, which happens when this process dies.
-const WATCHDOG: &str = r#"read -r _; kill -s KILL -- "$1""#;
+/// Once its input is closed, which happens when this process dies, kills the process in its argument
+/// with its descendants and its group. A process is stopped first, so that it starts no further child.
+const WATCHDOG: &str = r#"
+    end() {
+        kill -s STOP "$1"
+        for child in $(cat /proc/"$1"/task/*/children); do end "$child"; done
+        kill -s KILL "$1"
+    }
+    read -r _; end "$1"; kill -s KILL -- "-$1""#;
 /// The program name of a gate. Its arguments are the paths of two pipes, `json` or `text` for the
 /// format of errors, and the command. The first pipe opens the gate, and the second reports a failure.
 const GATE: &str = "synod-kv-lock-gate";
@@ -98,9 +105,8 @@ impl Running {
 
         let group = process.id().and_then(|pid| Pid::from_raw(pid.cast_signed()));
         let group = group.expect("a new child has not been reaped");
-        let target = format!("-{}", group.as_raw_pid());
         let mut watchdog = Command::new("/bin/sh");
-        watchdog.args(["-c", WATCHDOG, "synod-kv-lock", &target]);
+        watchdog.args(["-c", WATCHDOG, "synod-kv-lock", &group.as_raw_pid().to_string()]);
         watchdog.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         let mut watchdog = Child::spawn(&mut watchdog)?;
         let watchdog_input = watchdog.take_stdin();
@@ -129,14 +135,16 @@ impl Running {
     pub fn signal(&mut self, signal: Signal) {
         // The search comes first, because the signal may end the processes that lead to the others.
         let group = self.group.as_raw_pid();
-        let table = Table::read();
-        let mut roots = std::mem::take(&mut self.descendants);
-        roots.retain(Stat::is_alive);
+        self.descendants.retain(Stat::is_alive);
         // The id of a reaped command may belong to another process.
-        if self.process.id().is_some() {
-            roots.extend(table.descendants(group));
+        let is_running = self.process.id().is_some();
+        if is_running || !self.descendants.is_empty() {
+            let table = Table::read();
+            if is_running {
+                self.descendants.extend(table.descendants(group));
+            }
+            self.descendants = table.with_descendants(std::mem::take(&mut self.descendants));
         }
-        self.descendants = table.with_descendants(roots);
 
         // No process gets the signal twice, which some take for a demand to exit at once.
         kill_process_group(self.group, signal).ok();

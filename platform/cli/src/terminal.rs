@@ -1,11 +1,11 @@
 //! Job control for a [guarded command](crate::guarded), which has a process group of its own.
 //!
 //! A terminal serves one group at a time, and the shell knows only the group of this process. This
-//! process therefore acts as the command's shell: it lends the terminal to the command, and the two
-//! stop and continue together.
+//! process therefore acts as the command's shell, and the two stop and continue together. The terminal
+//! goes to the group that last tried to use it. A command that never reads it thus leaves Ctrl-C to the
+//! script around this process, and a pager can follow a prompt for a password.
 
 use std::fs::File;
-use std::io::{self, IsTerminal};
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions};
 use rustix::process::{getpgrp, getsid, kill_current_process_group, kill_process_group, waitid};
@@ -20,22 +20,21 @@ pub struct Terminal {
     /// The command's process group.
     group: Pid,
     child_changed: unix::Signal,
-    /// The signals by which the terminal would stop this process alone.
-    stops: [unix::Signal; 2],
+    /// The signals by which the terminal would stop this process alone: on Ctrl-Z, and when a process
+    /// of its group reads or changes the terminal in the background.
+    stops: [unix::Signal; 3],
 }
 
 impl Terminal {
     /// Shares the terminal with `command`. Returns `None` if this process has no terminal.
     #[must_use]
     pub fn share(command: &Running) -> Option<Self> {
-        let terminal = Self {
+        Some(Self {
             device: File::open("/dev/tty").ok()?,
             group: command.group(),
             child_changed: listen(Signal::CHILD),
-            stops: [listen(Signal::TSTP), listen(Signal::TTIN)],
-        };
-        terminal.offer();
-        Some(terminal)
+            stops: [listen(Signal::TSTP), listen(Signal::TTIN), listen(Signal::TTOU)],
+        })
     }
 
     /// Waits until the user or the terminal stops either process group. Safe to cancel.
@@ -52,12 +51,20 @@ impl Terminal {
                 Some(_) | None => {}
             }
 
-            let [suspended, blocked] = &mut self.stops;
+            let [suspended, reads, changes] = &mut self.stops;
             tokio::select! {
                 _ = suspended.recv() => return,
-                _ = blocked.recv() => return,
-                _ = self.child_changed.recv() => {}
+                _ = self.child_changed.recv() => continue,
+                _ = reads.recv() => {}
+                _ = changes.recv() => {}
             }
+
+            // Another program of the pipeline wants the terminal, and is stopped.
+            self.take_back();
+            if tcgetpgrp(&self.device) != Ok(getpgrp()) {
+                return;
+            }
+            kill_current_process_group(Signal::CONT).ok();
         }
     }
 
@@ -78,12 +85,11 @@ impl Terminal {
         }
     }
 
-    /// Lends the terminal to a command that is about to run, if this process has it.
-    pub fn offer(&self) {
-        // Another program of a pipeline may need the terminal, such as a pager. The command then
-        // gets it only when it asks.
-        if io::stdin().is_terminal() && io::stdout().is_terminal() {
-            self.lend();
+    /// Passes on the Ctrl-C that has ended the command, which the script or the pipeline around this
+    /// process has missed if the command had the terminal.
+    pub fn pass_interrupt(&self) {
+        if self.take_back() {
+            kill_current_process_group(Signal::INT).ok();
         }
     }
 
@@ -96,10 +102,9 @@ impl Terminal {
             && kill_process_group(self.group, Signal::CONT).is_ok()
     }
 
-    fn take_back(&self) {
-        if tcgetpgrp(&self.device) == Ok(self.group) {
-            self.give_to(getpgrp());
-        }
+    /// Returns whether the command had the terminal.
+    fn take_back(&self) -> bool {
+        tcgetpgrp(&self.device) == Ok(self.group) && self.give_to(getpgrp())
     }
 
     /// Returns whether `group` has the terminal now.

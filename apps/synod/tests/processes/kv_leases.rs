@@ -153,7 +153,8 @@ async fn a_lock_runs_one_command_at_a_time() {
 async fn a_command_does_not_outlive_its_lock() {
     let mut cluster = Cluster::start(1).await;
     let start = |cluster: &Cluster, name, ttl| {
-        let script = "trap '' TERM; echo $SYNOD_LOCK_KEY; sleep 600 & wait";
+        let script =
+            "trap '' TERM; sleep 600 & setsid sh -c 'echo $SYNOD_LOCK_KEY; sleep 600' & wait";
         spawn(cluster, &["kv", "lock", name, "--ttl", ttl, "--", "sh", "-c", script])
     };
     let (deleted, key) = start(&cluster, "deleted", "1h");

@@ -123,3 +123,35 @@ async fn a_stopped_command_does_not_continue_after_its_lease() {
     session.reaches("work", "XZ").await;
     assert!(!cluster.path("continued").exists());
 }
+
+#[tokio::test]
+#[ignore = "ci: needs `script` of util-linux"]
+async fn ctrl_c_ends_the_children_and_the_script_around_the_holder() {
+    let cluster = Cluster::start(1).await;
+    // A command that has read the terminal gets Ctrl-C in place of its holder.
+    for first_step in ["true", "read -r _"] {
+        let work = format!("{first_step}; sleep 600 & echo $! >child; echo started; wait");
+        fs::write(cluster.path("work"), work).unwrap();
+        let script = r#"trap : INT; sh -c 'lock sh work; echo next'; echo "exit $?""#;
+        let Some(mut session) = Session::start(&cluster, "1h", script) else { return };
+        session.press("\n");
+        session.shows("started").await;
+        session.press("\x03");
+        session.shows("exit 130").await;
+        session.reaches("child", "XZ").await;
+        expect(&cluster, "kv lock job -- true", 0);
+    }
+}
+
+#[tokio::test]
+#[ignore = "ci: needs `script` of util-linux"]
+async fn a_pager_gets_the_terminal_after_the_command_has_read_it() {
+    let cluster = Cluster::start(1).await;
+    let work = "read -r line; echo $line; until [ -e read ]; do sleep 0.1; done";
+    let pager = r#"read -r first; read -r second </dev/tty; touch read; echo "$first and $second""#;
+    let script = format!("lock sh -c '{work}' | sh -c '{pager}'; echo \"exit $?\"");
+    let Some(mut session) = Session::start(&cluster, "1h", &script) else { return };
+    session.press("one\ntwo\n");
+    session.shows("one and two").await;
+    session.shows("exit 0").await;
+}

@@ -135,25 +135,39 @@ async fn supervise(
     lock: &Lock,
     stop: &mut Stop,
 ) -> std::result::Result<ExitStatus, Interrupted> {
-    let mut next_signal = Signal::TERM;
+    let mut is_stopping = false;
     let mut terminal = Terminal::share(&command);
     let lost = loop {
         tokio::select! {
+            // `kill` continues a stopped job so that it can end, which must come before another stop.
+            biased;
             lost = lock.lost() => break lost,
+            () = stop.requested() => {
+                command.signal(if is_stopping { Signal::KILL } else { Signal::TERM });
+                command.signal(Signal::CONT);
+                is_stopping = true;
+            }
+            status = command.wait() => {
+                let cannot = |error| Failure::new(Exit::Fatal, format!("cannot wait for the command: {error}"));
+                let status = status.map_err(cannot).map_err(Interrupted::Failed)?;
+                // A command that ends by itself may have started a server on purpose. One that was
+                // interrupted leaves unfinished work, which must not go on without the lock.
+                if is_stopping || status.signal().is_some() {
+                    command.signal(Signal::KILL);
+                }
+                if let Some(terminal) = &terminal && status.signal() == Some(Signal::INT.as_raw()) {
+                    terminal.pass_interrupt();
+                }
+                return Ok(status);
+            }
             terminal = suspension_requested(terminal.as_mut()) => {
                 terminal.suspend(&mut command).await;
                 // A stopped process renews no lease, so the lock may have another holder by now.
                 if Instant::now() >= lock.lease().valid_until() {
                     break Lost::Unconfirmed;
                 }
-                terminal.offer();
                 command.signal(Signal::CONT);
             }
-            status = command.wait() => {
-                let cannot = |error| Failure::new(Exit::Fatal, format!("cannot wait for the command: {error}"));
-                return status.map_err(cannot).map_err(Interrupted::Failed);
-            }
-            () = stop.requested() => command.signal(std::mem::replace(&mut next_signal, Signal::KILL)),
         }
     };
     // The command must be gone before the lease can expire.
