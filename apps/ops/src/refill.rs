@@ -43,6 +43,11 @@ pub(crate) async fn run(args: &RestoreArgs, cluster: &str) -> Result<Exit> {
     let target = args.target(cluster)?;
     let survey = Survey::of(&target).await?;
     if let Some(only) = &args.only {
+        if !unrestored(&survey).is_empty() {
+            let why =
+                "the cluster's restore is unfinished: leave out --only, or end it with --abandon";
+            return Err(Failure::new(Exit::NotDone, refused(why)));
+        }
         return crate::partial::run(args, only, (file, &saved), (&target, &survey)).await;
     }
     let unrestored = unrestored(&survey);
@@ -50,7 +55,7 @@ pub(crate) async fn run(args: &RestoreArgs, cluster: &str) -> Result<Exit> {
         let name = copy.name;
         let why = if !survey.services().contains(name) {
             format!("this cluster has no {name}")
-        } else if args.overwrite || unrestored.contains(name) {
+        } else if args.overwrite || is_awaited_by_all(&survey, name) {
             // An unrestored service has served no client, so it holds only what an earlier attempt wrote.
             continue;
         } else {
@@ -172,6 +177,13 @@ pub(crate) async fn abandon(args: &RestoreArgs, cluster: &str) -> Result<Exit> {
     Ok(Exit::Done)
 }
 
+/// Whether every node counts the service as unrestored. A node that is cut off may still do so long
+/// after the others have begun to serve clients.
+fn is_awaited_by_all(survey: &Survey, service: &str) -> bool {
+    let mut hosts = survey.nodes.iter().filter(|node| node.status.services.contains_key(service));
+    hosts.all(|node| node.status.unrestored.iter().any(|name| name == service))
+}
+
 /// The services that any node counts as unrestored.
 fn unrestored(survey: &Survey) -> BTreeSet<&str> {
     survey.nodes.iter().flat_map(|node| &node.status.unrestored).map(String::as_str).collect()
@@ -186,4 +198,22 @@ async fn finish(target: &Target, survey: &Survey, service: &str) -> Result<()> {
     let operator = Operator::new(addresses, target.options.clone());
     let operator = operator.until(Instant::now() + node_timeout(target));
     Ok(operator.change_cluster(ClusterCommand::FinishRestore(service.into())).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::survey::{Node, Service};
+
+    #[test]
+    fn a_node_that_has_missed_the_end_of_the_restore_permits_no_overwriting() {
+        let mut node = Node::default();
+        node.status.services.insert("fs".into(), Service::default());
+        node.status.unrestored.push("fs".into());
+        let mut survey = Survey { nodes: vec![node; 3], ..Survey::default() };
+        assert!(is_awaited_by_all(&survey, "fs"));
+
+        survey.nodes[0].status.unrestored.clear();
+        assert!(!is_awaited_by_all(&survey, "fs"));
+    }
 }

@@ -4,7 +4,7 @@
 //! gets it when all members are connected. The node then records that in its directory, because it
 //! may not know the commit index after a restart, and must serve without a majority all the same.
 //! The record waits for the end of a restore: until then, each start must first read the cluster's
-//! state, which names the services that lack their data.
+//! state, which names the services that lack their data. That end has a record too, for the same reason.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 const FILE: &str = "feature-level";
+const RESTORED_FILE: &str = "restore-finished";
 
 /// Time that a known leader has to raise the level, before clients are sent away.
 const HOLD_TIME: Duration = Duration::from_secs(3);
@@ -28,10 +29,20 @@ fn record(incarnation: Incarnation) -> String {
     format!("{} {:016x}\n", FeatureLevel::FOUNDING, incarnation.0)
 }
 
-/// Whether the gate of the node in `dir` has opened in an earlier run, with no restore unfinished.
+/// Whether the gate of the node in `dir` has opened in an earlier run.
 #[must_use]
 pub fn has_opened(dir: &Path, incarnation: Incarnation) -> bool {
-    fs::read_to_string(dir.join(FILE)).is_ok_and(|text| text == record(incarnation))
+    is_recorded(&dir.join(FILE), incarnation)
+}
+
+/// Whether the node in `dir` has seen the end of its cluster's restore in an earlier run.
+#[must_use]
+pub fn is_restored(dir: &Path, incarnation: Incarnation) -> bool {
+    is_recorded(&dir.join(RESTORED_FILE), incarnation)
+}
+
+fn is_recorded(file: &Path, incarnation: Incarnation) -> bool {
+    fs::read_to_string(file).is_ok_and(|text| text == record(incarnation))
 }
 
 /// Waits for the level, and opens the gate. `status` is that of the group with the cluster's state.
@@ -70,12 +81,18 @@ pub async fn open(
     tokio::select! {
         true = has_level => {
             control.set_gate(Gate::Open);
-            if cluster.wait_for(|cluster| cluster.unrestored.is_empty()).await.is_err() {
-                return;
+            // Without a file, the next start waits until the replay has come as far.
+            let write = |name| {
+                let file = dir.join(name);
+                spawn_blocking(move || write_atomically(&file, record(incarnation).as_bytes()))
+            };
+            if !cluster.borrow().unrestored.is_empty() {
+                if cluster.wait_for(|cluster| cluster.unrestored.is_empty()).await.is_err() {
+                    return;
+                }
+                write(RESTORED_FILE).await.ok();
             }
-            // Without the file, the next start waits until the replay has reached the level.
-            let write = move || write_atomically(&dir.join(FILE), record(incarnation).as_bytes());
-            spawn_blocking(write).await.ok();
+            write(FILE).await.ok();
         }
         true = is_arbiter => control.set_gate(Gate::Open),
         () = overdue => {}

@@ -226,8 +226,9 @@ pub(super) fn lag(Examined { survey, healths, .. }: &Examined) -> Vec<Finding> {
     let is_arbiter =
         |id| survey.members.iter().any(|member| member.node == id && member.seat == "arbiter");
     let lag = |status: &Status| {
-        // Other checks report a missing leader or a full disk.
-        let mut services = status.services.iter();
+        // Other checks report a missing leader, a full disk or an unfinished restore.
+        let mut services =
+            status.services.iter().filter(|(name, _)| !status.unrestored.contains(name));
         let (name, service) =
             services.find(|(_, service)| !service.ready && service.leader.is_some())?;
         let reason = status.reason.as_ref().filter(|_| status.disk != "low")?;

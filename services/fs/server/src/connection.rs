@@ -14,6 +14,7 @@ use axum::http::header::{CONNECTION, UPGRADE};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use futures_util::FutureExt;
 use futures_util::future::OptionFuture;
 use hyper::upgrade::Upgraded;
 use synod_fs_client::wire::{
@@ -116,8 +117,12 @@ impl Node {
         };
         let context = request.extensions().get::<RequestContext>();
         let buffers = context.map(|context| context.buffers().clone());
+        let refusal = || context.map(|context| context.refusal_for_restore(FS, request.headers()));
+        if let Some(why) = refusal().and_then(FutureExt::now_or_never) {
+            return refuse(StatusCode::SERVICE_UNAVAILABLE, why);
+        }
         // A joining node accepts connections before it knows of the restore.
-        let unrestored = context.map(|context| context.refusal_for_restore(FS, request.headers()));
+        let unrestored = refusal();
         synod_http::serve_upgraded(request, move |upgraded| async move {
             let served = tokio::select! {
                 biased;

@@ -70,8 +70,7 @@ pub async fn run(args: StatusArgs) -> Result<Exit> {
         let problems = NodeHealth::problems(members.map(|(_, health)| health));
         let services = nodes.services();
         if services.len() > 1 {
-            let is_gated = healths.values().any(|health| health.closed_gate().is_some());
-            outln!("\n{}", services_as_table(&services, &problems, is_gated));
+            outln!("\n{}", services_as_table(&services, &problems, &healths));
         }
         let used = healths.iter().filter_map(|(node, health)| Some((node.0, usage::of(health)?)));
         if let Some(table) = usage::table(&used.collect()) {
@@ -166,6 +165,9 @@ fn describe(state: State, node: NodeId, health: Option<&NodeHealth>) -> String {
     if let (State::NotReady, Some(reason)) = (state, &health.not_ready) {
         text = format!("{text}: {reason}");
     }
+    if state == State::Ready && !health.cluster.unrestored.is_empty() {
+        text = "waits for the restore".to_owned();
+    }
     if state != State::Removed && health.cluster.draining.contains(&node) {
         text += ", draining";
     }
@@ -259,8 +261,9 @@ fn is_restarting(node: NodeId, healths: &Healths) -> bool {
 fn services_as_table(
     services: &[Service<'_>],
     problems: &BTreeMap<&str, Vec<&Problem>>,
-    is_gated: bool,
+    healths: &Healths,
 ) -> Table {
+    let is_gated = healths.values().any(|health| health.closed_gate().is_some());
     let mut table = table(&["service", "leader", "members", "state"]);
     for service in services {
         let Service { name, log, changes, without } = service;
@@ -274,7 +277,10 @@ fn services_as_table(
             .any(|problem| problem.severity > Severity::Warning);
         let errors = has_errors.then(|| "has problems, see below".to_owned());
         let gate = is_gated.then(|| "waits for the upgrade".to_owned());
-        let state: Vec<_> = steps.chain(without).chain(gate).chain(errors).collect();
+        let is_unrestored =
+            healths.values().any(|health| health.cluster.unrestored.contains(*name));
+        let restore = is_unrestored.then(|| "waits for its restore".to_owned());
+        let state: Vec<_> = steps.chain(without).chain(gate).chain(restore).chain(errors).collect();
         table.add_row([
             Cell::new(name),
             Cell::new(log.leader.map_or("-".to_owned(), |leader| leader.0.to_string())),

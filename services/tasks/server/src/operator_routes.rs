@@ -117,7 +117,7 @@ pub(crate) async fn scale(master: AtMaster, access: Access, request: Request) ->
     if instances > 0 {
         // A restore leaves all apps stopped, and they would start without their data.
         if !master.0.cluster.borrow().unrestored.is_empty() {
-            let why = "no app starts while a restore is unfinished; see `synod doctor`; nothing was changed";
+            let why = "apps stay stopped until the restore is finished; see `synod doctor`; nothing was changed";
             return Err(refuse(StatusCode::CONFLICT, why));
         }
         master.adopt(&access, &name).await?;

@@ -194,8 +194,8 @@ fn build_servers(
     synod_ops::Backups::of(config)?.start(&http, sources.clone(), groups.reserve.clone())?;
     let http = http.operated(sources.routes());
 
-    let has_served = gate::has_opened(&config.dir, groups.node.identity().incarnation);
-    http.attach(groups.cluster.clone(), has_served, groups.reserve.clone(), config.dir.clone());
+    let is_restored = gate::is_restored(&config.dir, groups.node.identity().incarnation);
+    http.attach(groups.cluster.clone(), is_restored, groups.reserve.clone(), config.dir.clone());
     native.report_services_of(http.clone());
     Ok(Servers { native, http })
 }

@@ -73,16 +73,19 @@ async fn both_steps_of_a_restore_read_the_same_backup_of_a_folder() {
 
     cluster.run_all();
     cluster.led().await;
-    let new = Both::of(cluster).await;
-    let second_step =
-        |name| format!("restore {} --into cluster.toml", old.cluster.path(name).display());
-    let ran = new.synod(&second_step("other")).await;
+    let second_step = async |name, flag| {
+        let backup = old.cluster.path(name).display().to_string();
+        let command = format!("restore {backup} --into cluster.toml --timeout-ms 60000{flag}");
+        cluster.synod_aside(&super::words(&command)).await
+    };
+    let ran = second_step("other", "").await;
     assert!(ran.code == Some(6) && ran.err.contains("is not there"), "{ran:?}");
     for flag in ["", " --overwrite"] {
-        let ran = new.synod(&format!("{}{flag}", second_step("late"))).await;
+        let ran = second_step("late", flag).await;
         assert!(ran.code == Some(3) && ran.err.contains("from another backup"), "{ran:?}");
     }
-    assert_eq!(new.synod(&second_step("folder")).await.code, Some(0));
+    assert_eq!(second_step("folder", "").await.code, Some(0));
+    let new = Both::of(cluster).await;
     assert_eq!(Vec::from_iter(new.tree().await.into_keys()), [path("/early")]);
 }
 

@@ -267,6 +267,8 @@ async fn a_half_restored_service_refuses_its_clients_and_is_not_ready() {
             let ran = both.cluster.synod(&words(&format!("{command} --timeout-ms 500")));
             assert!(![Some(0), Some(1)].contains(&ran.code), "{command}: {ran:?}");
         }
+        assert!(get(&http, "/webhdfs/v1/?op=LISTSTATUS").contains("--abandon"));
+        assert!(both.synod("status").await.out.contains("waits for its restore"));
         assert_eq!(both.synod("kv put other services").await.code, Some(0));
         both.cluster.kill_all();
         both.cluster.run(1);
