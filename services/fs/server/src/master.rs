@@ -162,16 +162,20 @@ impl Master {
 
         if let Some(make_bucket) = self.bucket_for(&command).await {
             // After a refusal, the command must not make the bucket with an open mode.
-            let response = self.propose_now(make_bucket).await?;
+            let response = self.propose_now(make_bucket, session).await?;
             if !matches!(response, Ok(Done::Changed(_)) | Err(Error::Exists)) {
                 return Ok(response);
             }
         }
-        self.propose_now(command).await
+        self.propose_now(command, session).await
     }
 
     /// Proposes a command with the current time, and again while a mount holds it up.
-    async fn propose_now(&self, command: Command) -> Result<Response, Declined> {
+    async fn propose_now(
+        &self,
+        command: Command,
+        session: Option<SessionId>,
+    ) -> Result<Response, Declined> {
         // The time travels in the entry, so that every node records the same one. The state does
         // not remember a request that met a reservation, so its id can be proposed again.
         let started_at = Instant::now();
