@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 
-use crate::control::Report;
+use crate::control::{Replica, Report};
 
 /// Rounds without a relay after which the first host starts one. Each further host waits this much longer.
 const DELAY_ROUNDS: usize = 2;
@@ -35,10 +35,12 @@ impl RelayWatch {
     }
 }
 
-/// A primary that waits for the arbiter may be cut off, while its successor has the relay.
+/// A primary that waits for the arbiter may be cut off, while its successor has the relay. One that reaches its
+/// backup has no successor, and serves for as long as the arbiter is down.
 fn needs_relay(report: &Report) -> bool {
     let own = report.primary().filter(|primary| primary.id == report.member);
-    report.relay.is_none() && own.is_some_and(|primary| !primary.status.is_claiming)
+    let serves = |primary: &Replica| !primary.status.is_claiming || report.backup().is_some();
+    report.relay.is_none() && own.is_some_and(serves)
 }
 
 #[cfg(test)]
@@ -47,7 +49,6 @@ mod tests {
 
     use super::*;
     use crate::Arbiter;
-    use crate::control::Replica;
 
     const RELAY: u64 = 0;
     const PRIMARY: u64 = 1;
@@ -109,6 +110,16 @@ mod tests {
             watch.run(100, Some(PRIMARY), answer).await;
             assert!(!watch.is_due(0));
         }
+    }
+
+    #[tokio::test]
+    async fn a_dead_relay_is_replaced_after_a_false_suspicion_while_the_arbiter_is_down() {
+        let mut answer = report(PRIMARY, Some(PRIMARY), false);
+        answer.replicas[0].status.is_claiming = true;
+        answer.replicas.push(member(BACKUP, Standing::Backup));
+        let mut watch = RelayWatch::default();
+        watch.run(DELAY_ROUNDS, Some(PRIMARY), Some(answer)).await;
+        assert!(watch.is_due(0));
     }
 
     #[tokio::test]
