@@ -23,6 +23,15 @@ pub(super) fn compare(
         service.load(types, &Encoded::Named(bytes.clone())).map_err(|error| error.to_string())
     };
 
-    // Equal hash tables have different encodings.
-    if own == earlier || load(own)?.equals(&*load(earlier)?) { Ok(()) } else { Err(DIFFERS.into()) }
+    if own == earlier {
+        return Ok(());
+    }
+
+    // Equal hash tables have different encodings. The digest ignores the order of a list too, which `PartialEq`
+    // sees. That in turn may ignore a field, and says nothing about a state with a NaN, which equals no copy.
+    let state = load(own)?;
+    let earlier_state = load(earlier)?;
+    let is_same = state.digest() == earlier_state.digest()
+        && (state.equals(&*earlier_state) || !state.equals(&*load(own)?));
+    if is_same { Ok(()) } else { Err(DIFFERS.into()) }
 }

@@ -65,8 +65,8 @@ pub(super) struct Replica {
     /// Whether the node shuts down, and admits no further command.
     pub(super) is_closing: AtomicBool,
     pub(super) has_stopped: AtomicBool,
-    /// Whether a trial of a snapshot has exceeded [`TRIAL_BYTES`].
-    pub(super) has_large_state: AtomicBool,
+    /// Whether a trial of a snapshot has exceeded [`TRIAL_BYTES`]. Locked during a trial.
+    pub(super) has_large_state: tokio::sync::Mutex<bool>,
 }
 
 impl Replica {
@@ -283,16 +283,27 @@ impl Replica {
     /// developer's first test, and not at the first snapshot in production. An older group goes on serving.
     async fn try_snapshot(&self) -> Result<(), Declined> {
         let is_new = self.handle.status().log.applied.0 <= TRIAL_ENTRIES;
-        if !is_new || self.program.own.state.is_none() || self.has_large_state.load(Relaxed) {
+        if !is_new || self.program.own.state.is_none() {
             return Ok(());
         }
-        let Some(machine) = self.handle.look(Clone::clone).await else { return Ok(()) };
+
+        // Trials take turns, or each of many concurrent commands would hold its own copies of a large state.
+        let mut has_large_state = self.has_large_state.lock().await;
+        if *has_large_state {
+            return Ok(());
+        }
+
+        // The status may be a few milliseconds old, so the machine decides the group's age.
+        let copy = self.handle.look(|machine| {
+            (machine.sessions.last_index() <= Some(Index(TRIAL_ENTRIES))).then(|| machine.clone())
+        });
+        let Some(machine) = copy.await.flatten() else { return Ok(()) };
 
         // The next real snapshot reports a panic of the user's code.
         if let Ok(saved) = synod_io::task::spawn_blocking(move || snapshot::encode(&machine)).await
         {
             let saved = saved.map_err(|error| Declined::Refused(snapshot::unreadable(&error)))?;
-            self.has_large_state.store(saved.len() > TRIAL_BYTES, Relaxed);
+            *has_large_state = saved.len() > TRIAL_BYTES;
         }
         Ok(())
     }

@@ -1,10 +1,13 @@
 //! Replicas stay equal when the state gains a field, and when a snapshot would lose one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use synod_sdk::ErrorKind;
 use synod_sdk::replicate::{Node, Service};
+use tokio::task::JoinSet;
 
 use crate::group::{Group, Program, outgrow_trials, until};
 
@@ -218,4 +221,80 @@ async fn a_state_with_a_nan_is_stored() {
     let group = Group::of(Node::start::<Ratio>, 1, |_, _| ());
     assert!(group.sell(1).await && !group.sell(1).await);
     group.nodes[&1].snapshot().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_default_with_a_nan_in_a_hash_table_starts_again() {
+    #[derive(Clone, PartialEq, Serialize, Deserialize)]
+    struct Prices(HashMap<u64, f64>);
+    impl Default for Prices {
+        fn default() -> Self {
+            Self((0..50).map(|seat| (seat, f64::NAN)).collect())
+        }
+    }
+    sells!(Prices, 0, |prices, seat| prices.0.remove(&seat).is_some(), prices.0.len());
+
+    let mut group = Group::of(Node::start::<Prices>, 1, |_, _| ());
+    assert!(group.sell(1).await);
+    group.release(1, Node::start::<Prices>).await;
+    assert_eq!(group.counts().await, [49]);
+}
+
+#[tokio::test]
+async fn another_default_is_refused_in_a_field_that_equality_ignores() {
+    #[derive(Clone, Serialize, Deserialize)]
+    struct Stock<const SEATS: u64>(u64);
+    impl<const SEATS: u64> Default for Stock<SEATS> {
+        fn default() -> Self {
+            Self(SEATS)
+        }
+    }
+    impl<const SEATS: u64> PartialEq for Stock<SEATS> {
+        fn eq(&self, _: &Self) -> bool {
+            true
+        }
+    }
+    sells!(Stock<1>, 0, |stock, seat| seat <= stock.0, stock.0);
+    sells!(Stock<2>, 0, |stock, seat| seat <= stock.0, stock.0);
+
+    let mut group = Group::of(Node::start::<Stock<1>>, 1, |_, _| ());
+    group.nodes.clear();
+    assert!(group.refuses_type(1, Node::start::<Stock<2>>));
+}
+
+#[tokio::test]
+async fn concurrent_commands_of_a_new_group_copy_a_large_state_once() {
+    static COPIES: AtomicUsize = AtomicUsize::new(0);
+
+    #[derive(Default, PartialEq, Serialize, Deserialize)]
+    struct Plan(String);
+    impl Clone for Plan {
+        fn clone(&self) -> Self {
+            // The pause lets the other commands arrive during the first trial.
+            if !self.0.is_empty() {
+                COPIES.fetch_add(1, SeqCst);
+                std::thread::sleep(Duration::from_millis(50));
+            }
+            Self(self.0.clone())
+        }
+    }
+    sells!(
+        Plan,
+        0,
+        |plan, seat| {
+            plan.0 = "x".repeat(1 << 17);
+            true
+        },
+        plan.0.len()
+    );
+
+    let group = Group::of(Node::start::<Plan>, 1, |config, _| config.compare_interval_ms = 0);
+    group.sell(1).await;
+    let mut writers = JoinSet::new();
+    for _ in 0..20 {
+        let client = group.at::<Plan>(1);
+        writers.spawn(async move { client.write(1).await.unwrap() });
+    }
+    writers.join_all().await;
+    assert_eq!(COPIES.load(SeqCst), 1);
 }
