@@ -41,6 +41,13 @@ impl Site {
         self.0.path().join(name)
     }
 
+    /// The names in the site's folder that S3 would hide in a mounted bucket.
+    pub(crate) fn working_folders(&self) -> Vec<String> {
+        let entries = fs::read_dir(self.path(".")).unwrap();
+        let names = entries.map(|entry| entry.unwrap().file_name().to_string_lossy().into_owned());
+        names.filter(|name| synod_fs_client::working::is_reserved_key(name)).collect()
+    }
+
     /// Eight books of the same words in other numbers.
     pub(super) fn with_books() -> Self {
         let site = Self::new();

@@ -51,11 +51,13 @@ pub(crate) fn plan(
         return Err(JobError::usage("the memory limit leaves less than 1 MiB for each worker"));
     }
     let local = spec.output.as_deref().filter(|output| Remote::named(output).is_none());
-    let scratch_of = |id: &str| scratch(local, &cwd, id);
-    let output = local.map(|output| cwd.join(output)).or_else(|| spec.output.clone());
+    let local = local.map(|output| cwd.join(output));
     let job = create()?;
-    let scratch = scratch_of(&job.id).unwrap_or_else(|| job.folder.join("scratch"));
-    spec.output = output;
+    let scratch = match &local {
+        Some(output) => folder_beside(output, &job.id),
+        None => job.folder.join("scratch"),
+    };
+    spec.output = local.or(spec.output);
     let work_folder = shipped::link(shipped, &cwd, job.folder.join("work"))
         .map_err(JobError::system("link the files of -files"))?;
     let plan = Plan {
@@ -126,12 +128,12 @@ fn check(spec: &Spec, cwd: &Path, shipped: &Shipped, is_remote: bool) -> Result<
     Ok(())
 }
 
-/// The scratch folder's path. It is beside the output, so that the result can be renamed into
-/// place.
-fn scratch(output: Option<&Path>, cwd: &Path, id: &str) -> Option<PathBuf> {
-    let output = cwd.join(output?);
-    let name = output.file_name()?.to_string_lossy().into_owned();
-    Some(output.with_file_name(format!(".{name}.job-{id}")))
+/// The path of a working folder of the job `id`. It is beside the output, so that the result can be
+/// renamed into place. The output may be in a mounted bucket, and S3 hides only names of this form.
+pub(crate) fn folder_beside(output: &Path, id: &str) -> PathBuf {
+    let name = output.file_name().unwrap_or_default().to_string_lossy();
+    let hash = synod_codec::hash(format!("{name}/{id}").as_bytes());
+    output.with_file_name(format!(".job-{hash:016x}"))
 }
 
 /// Estimates from a sample the keys that divide the input into even partitions.

@@ -43,7 +43,7 @@ fn words_are_counted_as_one_program_would(site: &Site) {
     assert_eq!(site.done(&[&run[..], &["--workers", "3"]].concat()), site.counted());
     let parts = fs::read_dir(site.path("out")).unwrap().count();
     assert_eq!(parts, 3, "a file for each reduce");
-    assert!(!site.path(".out.job-1").exists(), "nothing half done is left");
+    assert!(site.working_folders().is_empty(), "nothing half done is left");
 }
 
 fn an_index_names_the_files_of_each_word(site: &Site) {

@@ -9,6 +9,7 @@ use synod_mapreduce_core::cluster::JobView;
 use super::folder::Folder;
 use crate::JobError;
 use crate::local::rename_new;
+use crate::prepare::folder_beside;
 use crate::remote::wait;
 
 const BUFFER_BYTES: usize = 1 << 20;
@@ -42,8 +43,7 @@ type Parts = [(synod_fs_client::Path, u64)];
 
 /// Writes the result into a new folder, which appears atomically.
 fn download(folder: &Folder, parts: &Parts, output: &Path, view: &JobView) -> io::Result<()> {
-    let name = output.file_name().unwrap_or_default().to_string_lossy();
-    let draft = output.with_file_name(format!(".{name}.cluster-job-{}", view.id));
+    let draft = folder_beside(output, &format!("cluster-{}", view.id));
     let write = || {
         fs::create_dir_all(&draft)?;
         for (path, _) in parts {
