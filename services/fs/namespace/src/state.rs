@@ -92,7 +92,7 @@ pub struct Namespace<R = Sound> {
     pub(crate) subdirectories: OrdMap<InodeId, u32>,
     /// The directories that are named `.snapshot`.
     pub(crate) snapshot_directories: OrdSet<InodeId>,
-    /// The entries of files that have the [name of a draft](crate::working::is_draft_name).
+    /// The entries of files that have the [name of an upload](crate::working::is_upload_name).
     pub(crate) named_drafts: OrdSet<(InodeId, Arc<str>)>,
     pub(crate) slots: OrdMap<Slot, Handle>,
     /// The slots of truncated files that use only this many bytes of their chunk.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::command::DEFAULT_GROUP;
 use crate::objects::keys::label;
 use crate::path::MAX_PATH_BYTES;
-use crate::working::is_draft_name;
+use crate::working::is_upload_name;
 use crate::{Access, Attribute, Error, InodeId, Layout, Namespace, Path, SNAPSHOTS};
 
 pub(crate) const ROOT: InodeId = InodeId(1);
@@ -377,7 +377,7 @@ impl<R: Rules> Namespace<R> {
             self.snapshot_directories.extend((&*entry.1 == SNAPSHOTS).then_some(id));
         } else {
             self.names.insert((id, entry.0, entry.1.clone()));
-            self.named_drafts.extend(is_draft_name(&entry.1).then(|| entry.clone()));
+            self.named_drafts.extend(is_upload_name(&entry.1).then(|| entry.clone()));
         }
         self.heap_bytes += entry.1.len();
         let previous = self.entries.insert(entry, id);

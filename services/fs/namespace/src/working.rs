@@ -15,43 +15,37 @@ pub const PUT_PREFIX: &str = ".put-";
 /// The start of the name under which WebHDFS writes a file, before 16 hexadecimal digits.
 pub const UPLOAD_PREFIX: &str = ".synod-upload-";
 
-const MINUTE_MS: u64 = 60_000;
-const DAY_MS: u64 = 86_400_000;
+/// Time without a write after which an upload's draft is abandoned, unless it has an upload lock.
+const IDLE_MS: u64 = 60_000;
 
-/// The kinds of names: a prefix, and the number of hexadecimal digits after it. A draft also has the
-/// time without a write after which it is abandoned, unless it has an upload lock.
-const KINDS: [(&str, usize, Option<u64>); 7] = [
-    (UPLOAD_PREFIX, 16, Some(MINUTE_MS)),
-    // `fs put` and `hadoop fs -put` hold no lock, and may read from a slow pipe.
-    (PUT_PREFIX, 24, Some(DAY_MS)),
-    (".copying-", 16, Some(DAY_MS)),
-    // The marker by which `fs put -r` resumes, and the folder of a job.
-    (".put-unfinished-", 16, None),
-    (".job-", 16, None),
-    // A crash of 0.1.6 or an earlier release can have left these.
-    (".concat-", 16, Some(DAY_MS)),
-    (".failed-upload-", 16, Some(DAY_MS)),
+/// The kinds of names: a prefix, and the number of hexadecimal digits after it.
+const KINDS: [(&str, usize); 5] = [
+    (UPLOAD_PREFIX, 16),
+    (PUT_PREFIX, 24),
+    // The draft of `job hadoop fs -put`, the marker by which `fs put -r` resumes, and a job's folder.
+    (".copying-", 16),
+    (".put-unfinished-", 16),
+    (".job-", 16),
 ];
 
-/// `None` for an ordinary name, and otherwise the last column of [`KINDS`].
-fn kind_of(name: &str) -> Option<Option<u64>> {
+fn is_working_name(name: &str) -> bool {
     let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
-    KINDS.into_iter().find_map(|(prefix, count, idle_ms)| {
-        let digits = name.strip_prefix(prefix)?;
-        (digits.len() == count && digits.bytes().all(is_digit)).then_some(idle_ms)
+    KINDS.into_iter().any(|(prefix, count)| {
+        let digits = name.strip_prefix(prefix);
+        digits.is_some_and(|digits| digits.len() == count && digits.bytes().all(is_digit))
     })
 }
 
-/// Whether this is the name of a file's draft.
+/// Whether this is the name of a draft of WebHDFS.
 #[must_use]
-pub fn is_draft_name(name: &str) -> bool {
-    kind_of(name).flatten().is_some()
+pub fn is_upload_name(name: &str) -> bool {
+    name.starts_with(UPLOAD_PREFIX) && is_working_name(name)
 }
 
 /// Whether any segment of this key is the name of a working file.
 #[must_use]
 pub fn is_reserved_key(key: &str) -> bool {
-    key.split('/').any(|name| kind_of(name).is_some())
+    key.split('/').any(is_working_name)
 }
 
 impl<R: Rules> Namespace<R> {
@@ -63,19 +57,20 @@ impl<R: Rules> Namespace<R> {
             // The draft of `fs cp` has its source's entity tag, but only a put records no arrival.
             false => self.has_etag(id) && !self.arrivals.contains_key(&id),
         };
-        kind_of(name).is_some() && !is_from_s3()
+        is_working_name(name) && !is_from_s3()
     }
 
     fn has_etag(&self, id: InodeId) -> bool {
         self.details.get(&id).is_some_and(|details| details.attribute(ETAG).is_some())
     }
 
-    /// The drafts whose writers have died, as of this time since 1970.
+    /// The drafts of WebHDFS whose writers have died, as of this time since 1970. Other drafts have no
+    /// lock, so nothing tells a dead writer from one that is paused or waits for its pipe.
     pub fn abandoned_drafts(&self, now_ms: u64) -> Vec<Path> {
         let abandoned = self.named_drafts.iter().filter_map(|(directory, name)| {
             let id = self.lookup((*directory, name))?;
             let written_ms = self.stored_ms(id, self.tree_arrival_ms(*directory));
-            let is_idle = now_ms.saturating_sub(written_ms) > kind_of(name)??;
+            let is_idle = now_ms.saturating_sub(written_ms) > IDLE_MS;
             let is_deletable = self.is_linked(*directory) && !self.inodes[&id].is_read_only;
             // A file with an entity tag may be a user's object.
             let is_abandoned = is_idle && !self.is_uploading(id) && !self.has_etag(id);

@@ -1,4 +1,4 @@
-//! The leader moves the drafts that dead writers have left to the trash.
+//! The leader moves the drafts of dead WebHDFS uploads to the trash.
 
 use std::sync::Arc;
 use std::time::Duration;

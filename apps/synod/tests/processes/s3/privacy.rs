@@ -57,7 +57,7 @@ async fn an_unfinished_file_is_no_object_and_its_name_is_refused() {
         assert!(!s3.done(&format!("GET /box{listing}")).await.body.contains(".put"), "{listing}");
     }
     let anyone = S3 { keys: None, ..s3.clone() };
-    assert_eq!(anyone.send(&format!("GET {draft}"), &[]).await.status, 404);
+    assert_eq!(anyone.send(&format!("GET {draft}"), &[]).await.status, 403);
     assert_eq!(s3.send(&format!("HEAD {draft}"), &[]).await.status, 404);
     assert_eq!(s3.send("PUT /box/copy", &[("x-amz-copy-source", &draft)]).await.status, 404);
     for request in [

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{ACL, Attributes};
+use crate::working::is_reserved_key;
 use crate::{InodeId, Namespace, Path, SNAPSHOTS};
 
 /// The attribute that holds a [`BucketPolicy`].
@@ -152,6 +153,11 @@ impl Grants {
         };
         if is_granted {
             return Some(Ground::Acl);
+        }
+
+        // A leader of 0.1.6 reports a working file as an object.
+        if action == Action::Get && is_reserved_key(name) {
+            return None;
         }
 
         // As at Amazon, `private` is no denial to a policy. Some clients send it with every upload.

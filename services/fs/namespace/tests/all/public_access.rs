@@ -45,6 +45,8 @@ fn a_policy_allows_only_its_actions_on_its_keys_of_its_bucket() {
     let own = grants("/buckets/box", None, &patterns);
     for (action, name, is_allowed) in [
         (Get, "pub/a/b", true),
+        (Get, "pub/.put-0123456789abcdef01234567", false),
+        (Get, "pub/.job-0123456789abcdef/input-0", false),
         (Get, "pub", false),
         (Get, "logo", true),
         (Get, "logo2", false),

@@ -6,7 +6,7 @@ use axum::response::IntoResponse;
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
 use synod_fs_client::inode::{Kind, Stat};
-use synod_fs_client::working::is_draft_name;
+use synod_fs_client::working::is_upload_name;
 use synod_fs_client::{Error, Status};
 
 use crate::webhdfs::{Call, Exception, Reply, reply};
@@ -65,14 +65,14 @@ impl Call {
         Ok(Entry::of_stat(String::new(), self.client.stat(&self.path).await?))
     }
 
-    /// One page of the directory's entries. It has no drafts, which a pattern such as `*` would match.
+    /// One page of the directory's entries. It has no uploads, which a pattern such as `*` would match.
     async fn entries_after(&self, after: &str) -> Result<Vec<Entry>, Error> {
         let mut after = after.to_owned();
         loop {
             let (_, mut page) = self.client.entries_after(&self.path, &after).await?;
             let Some((last, _)) = page.last() else { return Ok(Vec::new()) };
             after.clone_from(last);
-            page.retain(|(name, _)| !is_draft_name(name));
+            page.retain(|(name, _)| !is_upload_name(name));
             // An empty page would end the listing.
             if !page.is_empty() {
                 return Ok(page

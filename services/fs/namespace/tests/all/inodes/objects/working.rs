@@ -83,12 +83,12 @@ fn the_files_of_users_stay_visible_and_are_never_abandoned() {
 }
 
 #[test]
-fn a_draft_is_abandoned_once_it_is_idle_and_unlocked() {
+fn only_the_draft_of_an_upload_is_abandoned_once_it_is_idle_and_unlocked() {
     let mut master = start();
     let [upload, put] = [UPLOAD, PUT].map(|name| format!("/d/{name}"));
     let upload_id = create(&mut master, &upload);
-    let put_id = create(&mut master, &put);
-    for at in [format!("/d/{JOB}/input-0"), format!("/deleted/{PUT}"), "/d/.snapshot/f".into()] {
+    create(&mut master, &put);
+    for at in [format!("/d/{JOB}/input-0"), format!("/deleted/{UPLOAD}"), "/d/.snapshot/f".into()] {
         create(&mut master, &at);
     }
     master.change("/deleted", DELETE).unwrap();
@@ -109,7 +109,6 @@ fn a_draft_is_abandoned_once_it_is_idle_and_unlocked() {
     assert_eq!(abandoned(&master, 3_600_000), [path(&upload)]);
     master.change(&upload, DELETE).unwrap();
 
-    master.write(put_id, 0, 10);
-    assert_eq!(abandoned(&master, 86_400_000), []);
-    assert_eq!(abandoned(&master, 86_400_001), [path(&put)]);
+    // `fs put` may be paused, or wait for its pipe, for any time.
+    assert_eq!(abandoned(&master, 1_000 * 86_400_000), []);
 }
