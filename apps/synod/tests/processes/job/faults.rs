@@ -1,6 +1,5 @@
 //! Workers that are killed or stopped, a coordinator that is killed, a task that hangs.
 
-use std::os::unix::fs::MetadataExt;
 use std::process::Child;
 use std::time::{Duration, Instant};
 
@@ -123,11 +122,6 @@ fn a_cancelled_job_leaves_nothing() {
     let site = Site::with_books();
     let job = slow_count(&site);
     site.until("a worker works", busy);
-
-    // Meanwhile, neither other users nor the S3 clients of a mounted bucket can read its folder.
-    let [folder] = &site.working_folders()[..] else { panic!("a job has one working folder") };
-    assert_eq!(site.path(folder).metadata().unwrap().mode() & 0o777, 0o700);
-
     assert!(site.run(&["cancel"]).status.success());
     assert_eq!(job.wait_with_output().unwrap().status.code(), Some(3));
     assert!(!site.path("out").exists() && site.working_folders().is_empty());

@@ -144,7 +144,7 @@ fn the_folders_of_a_failed_job_are_closed_to_other_users() {
     site.write("in", "a\n");
     fs::create_dir(site.path("jobs")).unwrap();
     site.refused(&["run", "--map", "cat", "--reduce", "false", "-i", "in", "-o", "out"]);
-    for folder in ["jobs/1", ".out.job-1"] {
+    for folder in ["jobs/1", &site.working_folders()[0]] {
         assert_eq!(site.path(folder).metadata().unwrap().mode() & 0o777, 0o700, "{folder}");
     }
 }
