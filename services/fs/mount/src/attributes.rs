@@ -195,7 +195,7 @@ impl Mount {
             if is_urgent {
                 self.perform(held, Op::Update(node.id.into(), update.clone().into())).await?;
             }
-            data.held = data.held.or(held);
+            data.held = data.held.or(self.unless_lost(held)?);
             buffer(&mut data, &mut node.view().stat, update);
             return Ok(());
         }

@@ -7,18 +7,23 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use fuser::Errno;
 use rustix::fs::{AtFlags, CWD, StatxFlags, makedev, statx};
 use synod_fs_client::InodeId;
 use synod_fs_client::fence::Fence;
-use synod_fs_client::inode::{InodeError, Lock, LockFamily, SessionId};
+use synod_fs_client::inode::{Lock, LockFamily, SessionId};
 use synod_io::sync::lock;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
 
-use crate::errno::{Result, errno};
+use crate::errno::Result;
 use crate::files::Handle;
 use crate::mount::Mount;
 
 /// Time for which the facts about a thread are used. Its number may later go to another.
 const VALID: Duration = Duration::from_secs(1);
+/// Interval between the checks whether the caller of a request that waits has been killed.
+const KILL_CHECK: Duration = Duration::from_millis(250);
 /// The kernel's flag for a thread that exits because its process ends.
 const PF_SIGNALED: u64 = 0x400;
 
@@ -55,14 +60,6 @@ impl Callers {
         let facts = self.threads.entry(thread).or_default();
         facts.process.get_or_init(|| read_process(thread)).unwrap_or(thread)
     }
-
-    /// Records that `thread` has closed a descriptor of this lock `owner`.
-    pub(crate) fn closed(&mut self, thread: u32, file: InodeId, owner: u64) {
-        self.fence.closed(file, owner);
-        if let Some(facts) = self.threads.get_mut(&thread) {
-            facts.files.take();
-        }
-    }
 }
 
 impl Mount {
@@ -83,11 +80,27 @@ impl Mount {
             let files = files.get_or_init(|| read_files(thread)).as_ref();
             files.zip(*device).is_none_or(|(files, device)| files.contains(&(device, file.0)))
         };
-        match fence.session_of(self.session.id(), is_caller, has_open) {
-            Some(held) if self.session.has_lost(held.0) => {
-                Err(errno(InodeError::SessionEnded.into()))
-            }
-            held => Ok(held),
+        self.unless_lost(fence.session_of(self.session.id(), is_caller, has_open))
+    }
+
+    /// Repeats the check of `admit`. A change that has waited since then must not join a buffer that
+    /// belongs to a later session.
+    pub(crate) fn unless_lost(&self, held: Option<SessionId>) -> Result<Option<SessionId>> {
+        if held.is_some_and(|held| self.session.has_lost(held.0)) {
+            return Err(Errno::EIO);
+        }
+        Ok(held)
+    }
+
+    /// Records that `thread` has closed a descriptor of this lock `owner`.
+    pub(crate) fn note_close(&self, thread: u32, file: InodeId, owner: u64) {
+        let Callers { fence, threads, .. } = &mut *lock(&self.callers);
+        fence.closed(file, owner);
+
+        // Listing a thread's files costs a system call for each, and only those with a `flock` matter.
+        let has_flock = fence.session_of(self.session.id(), |_| false, |id| id == file).is_some();
+        if has_flock {
+            threads.remove(&thread);
         }
     }
 
@@ -120,8 +133,21 @@ pub(crate) fn identify(path: &Path) -> Option<Identity> {
     Some((makedev(stat.stx_dev_major, stat.stx_dev_minor), stat.stx_ino))
 }
 
-/// Whether a signal ends the thread's process, so that no result of a request can reach it.
-pub(crate) fn is_killed(thread: u32) -> bool {
+/// Waits until a signal ends the thread's process, so that no result of a request can reach it.
+///
+/// The kernel interrupts a request once, for any signal (`request_wait_answer` in Linux's
+/// `fs/fuse/dev.c`). It reports no later SIGKILL, and nothing while a killed thread exits.
+pub(crate) async fn killed(thread: u32) {
+    loop {
+        sleep(KILL_CHECK).await;
+        // Some kernels block this read during an `exec`, which may be waiting for our answer to a `close`.
+        if spawn_blocking(move || is_killed(thread)).await.unwrap_or(false) {
+            return;
+        }
+    }
+}
+
+fn is_killed(thread: u32) -> bool {
     let stat = read_text(&format!("/proc/{thread}/stat")).unwrap_or_default();
     // The fields are numbered as in proc_pid_stat(5). The second is a name, which may have spaces.
     let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields).split_whitespace();

@@ -15,10 +15,9 @@ use futures_util::FutureExt;
 use synod_fs_client::inode::{Lock, LockFamily, LockMode};
 use synod_io::sync::lock;
 use tokio::sync::Notify;
-use tokio::time::timeout;
 
 use crate::attributes::attribute_name;
-use crate::callers::is_killed;
+use crate::callers::killed;
 use crate::errno::Result;
 use crate::files::Handle;
 use crate::locks::END;
@@ -26,9 +25,6 @@ use crate::mount::Mount;
 use crate::node::Node;
 use crate::tree::{Entry, New};
 use crate::writes::Write;
-
-/// Interval between the checks whether the caller of a request that waits has been killed.
-const KILL_CHECK: Duration = Duration::from_millis(250);
 
 /// The state of a mount, which exists once the cluster has answered.
 pub(crate) type Connected = Arc<OnceLock<Arc<Mount>>>;
@@ -226,7 +222,6 @@ impl Fuse {
         owner: u64,
         reply: ReplyEmpty,
     ) {
-        lock(&self.mount().callers).closed(thread, node.id, owner);
         self.run(async move |mount| {
             let write_back = async {
                 if handle.is_writable() {
@@ -238,8 +233,8 @@ impl Fuse {
 
             // This part must not count as abandoned, or it would wait for itself.
             let mut close = pin!(async {
-                mount.await_abandoned().await;
-                mount.close(&node, handle, owner).await
+                mount.await_abandoned(&node).await;
+                mount.close(&node, handle, thread, owner).await
             });
             match (mount.unless_killed(thread, &mut close).await, reply) {
                 (Some(result), Some(reply)) => reply_empty(reply, result),
@@ -258,7 +253,7 @@ impl Fuse {
         let node = self.mount().node(inode);
         self.run(async move |mount| {
             if let Ok(node) = node {
-                mount.await_abandoned().await;
+                mount.await_abandoned(&node).await;
                 mount.release(&node, handle).await;
             }
             reply.ok();
@@ -354,34 +349,32 @@ impl Mount {
         if let Some(result) = self.unless_killed(thread, &mut work).await {
             return (Some(reply), result);
         }
-        self.abandoned.send_modify(|count| *count += 1);
+
+        // A request may never end, for example if a chunk is lost. It delays others only if it must.
+        let concerns_locks = self.admit(thread) != Ok(None) || !lock(&self.waiting).is_empty();
+        self.abandoned.send_modify(|count| *count += usize::from(concerns_locks));
         drop(reply);
         let result = work.await;
-        self.abandoned.send_modify(|count| *count -= 1);
+        self.abandoned.send_modify(|count| *count -= usize::from(concerns_locks));
         (None, result)
     }
 
     /// Waits for `work` until `thread` is killed. The requests of a soft mount end with their timeout.
-    pub(crate) async fn unless_killed<T>(
-        &self,
-        thread: u32,
-        mut work: impl Future<Output = T> + Unpin,
-    ) -> Option<T> {
-        // The kernel interrupts a request once, for any signal (`request_wait_answer` in Linux's
-        // `fs/fuse/dev.c`). It reports no later SIGKILL, and nothing while a killed thread exits.
-        while self.options.is_hard {
-            match timeout(KILL_CHECK, &mut work).await {
-                Ok(result) => return Some(result),
-                Err(_) if is_killed(thread) => return None,
-                Err(_) => {}
-            }
+    async fn unless_killed<T>(&self, thread: u32, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            result = work => Some(result),
+            () = killed(thread), if self.options.is_hard => None,
         }
-        Some(work.await)
     }
 
     /// Must come before the locks of a closed file are freed. The last request of a killed process
     /// may rely on them, or be about to take one.
-    pub(crate) async fn await_abandoned(&self) {
+    async fn await_abandoned(&self, node: &Node) {
+        let was_locked = node.view().locked_in.is_some();
+        if !was_locked && lock(&self.waiting).is_empty() {
+            return;
+        }
         // The wait fails only without a sender, which is part of the mount.
         self.abandoned.subscribe().wait_for(|count| *count == 0).await.ok();
     }

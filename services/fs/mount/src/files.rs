@@ -160,8 +160,15 @@ impl Mount {
     }
 
     /// Handles the `close` of one descriptor of this lock `owner`, after its writes were sent.
-    pub(crate) async fn close(&self, node: &Node, handle: Handle, owner: u64) -> Result<()> {
+    pub(crate) async fn close(
+        &self,
+        node: &Node,
+        handle: Handle,
+        thread: u32,
+        owner: u64,
+    ) -> Result<()> {
         let mut data = node.data.lock().await;
+        self.note_close(thread, node.id, owner);
         self.unlock_all(node, &mut data, Closing::Descriptor(owner)).await;
         if handle.is_writable() { data.check_writes(handle) } else { Ok(()) }
     }
@@ -172,6 +179,8 @@ impl Mount {
         if handle.is_writable() {
             self.write_back(node, &mut data, Destination::Any).await.ok();
         }
+        // The request of a killed process may have got a lock after the kernel had reported this end.
+        lock(&self.callers).fence.released(handle.number());
         self.unlock_all(node, &mut data, Closing::Handle(handle)).await;
         if self.remove_handle(node.id) {
             self.unlock_all(node, &mut data, Closing::Descriptor(CLAIM_OWNER)).await;

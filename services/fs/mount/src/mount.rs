@@ -65,7 +65,7 @@ pub(crate) struct Mount {
     pub(crate) reservation_changed: Notify,
     /// The requests that may wait for a lock, each with the signal that interrupts it.
     pub(crate) waiting: Mutex<HashMap<u64, Arc<Notify>>>,
-    /// The number of requests that still run although their callers were killed.
+    /// The number of requests that concern locks, and still run although their callers were killed.
     pub(crate) abandoned: watch::Sender<usize>,
     pub(crate) callers: Mutex<Callers>,
     pub(crate) owners: Owners,

@@ -196,8 +196,8 @@ impl Mount {
             return Err(Errno::EFBIG);
         }
 
+        data.held = data.held.or(self.unless_lost(write.held)?);
         self.mark_dirty(node);
-        data.held = data.held.or(write.held);
         if data.extents.count() == 0 {
             data.is_from_empty = size == 0;
         }

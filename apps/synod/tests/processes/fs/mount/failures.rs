@@ -133,6 +133,8 @@ async fn only_a_fatal_signal_ends_a_program_that_waits_in_a_hard_mount() {
     let (mut cluster, _) = start(1, "").await;
     let mount = Mount::start(&cluster, "a", &["--hard"]);
     mount.write("file", "text");
+    mount.write("other", "text");
+    let other = File::open(mount.path("other")).unwrap();
     let mut writer = start_writer(&mount, "log").await;
     cluster.kill_all();
     writer.stdin.as_ref().unwrap().write_all(b"more").unwrap();
@@ -161,6 +163,10 @@ async fn only_a_fatal_signal_ends_a_program_that_waits_in_a_hard_mount() {
         until("the program has ended", async || program.try_wait().unwrap()).await;
     }
     assert_eq!(survivor.try_wait().unwrap(), None);
+
+    // Their requests still run, and delay no other program.
+    let close = std::thread::spawn(|| drop(other));
+    until("the other file is closed", async || close.is_finished().then_some(())).await;
     cluster.run_all();
     assert!(survivor.wait().unwrap().success());
     assert_eq!(mount.text("log"), "datamore");

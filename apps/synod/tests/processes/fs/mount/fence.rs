@@ -5,6 +5,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::FileExt;
 use std::process::{Child, Command, Stdio};
 use std::thread;
+use std::time::Duration;
 
 use rustix::fs::FlockOperation::{LockExclusive, Unlock};
 use rustix::fs::fcntl_lock;
@@ -133,4 +134,34 @@ async fn the_threads_and_children_of_a_lost_lock_change_nothing_until_it_is_clos
     assert!(holder.succeeds("exec 9>&-; rm after"));
     let texts = ["old", "other", "buffered", "log"].map(|name| next.text(name));
     assert_eq!(texts, ["old", "old", "new", "onetwo"]);
+}
+
+#[tokio::test]
+#[ignore = "ci: needs FUSE"]
+async fn a_lock_that_is_granted_to_a_killed_process_leaves_no_fence() {
+    if !runs_here(&["flock", "touch"]) {
+        return;
+    }
+    let (mut cluster, _) = start(1, "").await;
+    let stalled = Mount::start(&cluster, "stalled", &["--hard", "--session-timeout", "4s"]);
+    stalled.write("other", "");
+    let shell = || Dialogue::start(Command::new("sh").current_dir(&stalled.dir));
+    let mut killed = shell();
+    assert!(killed.succeeds("exec 9>lock"));
+    cluster.kill_all();
+    killed.ask("echo; exec flock 9");
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    drop(killed);
+    cluster.run_all();
+    assert!(shell().succeeds("flock other true"));
+
+    // The session ends while no process has a lock any more.
+    let next = Mount::start(&cluster, "next", &[]);
+    let other = stalled.open("other");
+    fcntl_lock(&other, LockExclusive).unwrap();
+    stalled.signal(Signal::STOP);
+    fcntl_lock(next.open("other"), LockExclusive).unwrap();
+    stalled.signal(Signal::CONT);
+    drop(other);
+    assert!(shell().succeeds("flock lock touch new"));
 }
