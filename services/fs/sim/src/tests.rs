@@ -109,7 +109,8 @@ fn a_write_acknowledged_before_its_sync_is_found() {
 #[test]
 #[ignore = "ci: computes for several seconds"]
 fn a_checkpoint_that_frees_the_only_durable_copy_is_found() {
-    finds("checkpoint_syncs_chunks", "is lost");
+    // These seeds have a journal, and the mix with the most crashes.
+    finds_among((4..3_000).step_by(24), "checkpoint_syncs_chunks", "is lost");
 }
 
 #[test]
