@@ -189,7 +189,7 @@ impl Mount {
         if data.is_new && is_recent && keeps_owners(&update, &node.view().stat) {
             self.mark_dirty(node);
         }
-        if node.view().is_dirty && update.size.is_none() {
+        if node.view().is_dirty && update.size.is_none() && data.may_bind(held) {
             // Other clients must lose their access now, before they can see the buffered bytes.
             let is_urgent = data.unsent.is_none() && restricts(&update, &node.view().stat);
             if is_urgent {

@@ -66,6 +66,12 @@ impl Data {
         self.locks.session().or(self.held)
     }
 
+    /// Whether a change that relies on the locks of `held` may join the buffered ones. An upload that
+    /// began without a lock would go on in the next session.
+    pub(crate) fn may_bind(&self, held: Option<SessionId>) -> bool {
+        self.upload.is_none() || held.is_none() || self.held.is_some()
+    }
+
     /// Fails if locks were lost while `handle` was open. Its program must not read on either.
     pub(crate) fn check_locks(&self, handle: Handle) -> Result<()> {
         if handle.number() < self.unlocked_below { Err(Errno::EIO) } else { Ok(()) }
@@ -121,11 +127,8 @@ impl Write {
 
     /// Whether the write can join those in the buffer.
     fn fits(self, data: &Data) -> bool {
-        if data.upload.is_none() {
-            return self.appends == data.appends || data.extents.count() == 0;
-        }
-        // An upload that began without a lock would go on in the next session.
-        self.appends == data.appends && (self.held.is_none() || data.held.is_some())
+        let is_empty = data.extents.count() == 0 && data.upload.is_none();
+        data.may_bind(self.held) && (self.appends == data.appends || is_empty)
     }
 }
 
