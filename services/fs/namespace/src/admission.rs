@@ -125,7 +125,7 @@ impl<R: Rules> Namespace<R> {
                 let replaced = self.uploads.parts.get(&(*upload, *number)).copied();
                 (key, size(*draft).saturating_sub(replaced.map_or(0, size)))
             }
-            ObjectOp::Put(put) => match &put.body {
+            ObjectOp::Put(put) | ObjectOp::PutCopy(put) => match &put.body {
                 Body::Bytes(_, bytes) => (&put.key, bytes.len() as u64),
                 Body::Draft(id) | Body::Copy(id, _) => (&put.key, size(*id)),
                 // The parts are counted already.
@@ -137,7 +137,9 @@ impl<R: Rules> Namespace<R> {
         // Applying the command reports a bad key.
         let Ok((way, old)) = self.check_key(key) else { return false };
         let freed_bytes = old.map_or(0, size);
-        if added_bytes == 0 || matches!(op, ObjectOp::Put(_)) && added_bytes <= freed_bytes {
+        if added_bytes == 0
+            || matches!(op, ObjectOp::Put(_) | ObjectOp::PutCopy(_)) && added_bytes <= freed_bytes
+        {
             return false;
         }
 

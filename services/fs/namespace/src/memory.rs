@@ -79,7 +79,7 @@ impl Op {
             Self::Make(make) | Self::MakeAt(make, _) => make.update.contents.as_ref(),
             Self::Update(_, update) | Self::UpdateAt(_, update, _) => update.contents.as_ref(),
             Self::Object(op) => match &**op {
-                ObjectOp::Put(put) => put.body.bytes(),
+                ObjectOp::Put(put) | ObjectOp::PutCopy(put) => put.body.bytes(),
                 _ => None,
             },
             _ => None,
@@ -122,7 +122,7 @@ impl ObjectOp {
         let of_all =
             |attributes: &Attributes| attributes.values().map(bytes::Bytes::len).sum::<usize>();
         match self {
-            Self::Put(put) => {
+            Self::Put(put) | Self::PutCopy(put) => {
                 FILE_BYTES * put.key.name.split('/').count() + of_all(&put.attributes)
             }
             Self::MakeBucket(_, _, attributes)

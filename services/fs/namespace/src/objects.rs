@@ -54,6 +54,8 @@ pub const CHECKSUMS: &str = "s3.checksums";
 pub const TAGS: &str = "s3.tags";
 /// The attribute that holds the rights of anyone to an object or bucket.
 pub const ACL: &str = "s3.acl";
+/// The attribute of a copied part that holds the mode of its source, in little-endian order.
+pub const SOURCE_MODE: &str = "s3.source-mode";
 /// The directory that holds the buckets, unless a node's file names another.
 pub const DEFAULT_ROOT: &str = "/buckets";
 /// The mode of a new bucket, which closes it to the other users of a mount.
@@ -157,6 +159,9 @@ pub enum ObjectOp {
     /// Like [`Remove`](Self::Remove), but a folder that becomes empty is not listed as a key. From
     /// feature level 8 on, the server writes this to the log in place of `Remove`.
     RemoveAndHide(Key, Vec<Condition>),
+    /// Like [`Put`](Self::Put), but the group and others get no right that they lack on the sources of
+    /// the contents. From feature level 9 on, the server writes this to the log for a copy or for parts.
+    PutCopy(Box<Put>),
 }
 
 /// A page of a listing.

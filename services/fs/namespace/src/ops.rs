@@ -54,7 +54,7 @@ impl<R: Rules> Namespace<R> {
             | Op::RemoveBy { name, .. }
             | Op::Rename { to: name, .. } => touched(name),
             Op::Object(op) => match &**op {
-                ObjectOp::Put(put) => self.way_to(&put.key),
+                ObjectOp::Put(put) | ObjectOp::PutCopy(put) => self.way_to(&put.key),
                 ObjectOp::Remove(key, _) | ObjectOp::RemoveAndHide(key, _) => self.way_to(key),
                 ObjectOp::MakeBucket(path, ..) | ObjectOp::RemoveBucket(path) => {
                     self.touched_by(path).into()

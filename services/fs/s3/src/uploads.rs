@@ -6,7 +6,8 @@ use s3s::dto::{self, ChecksumAlgorithm, CompletedPart, ETag, Initiator};
 use s3s::{S3ErrorCode, S3Result, s3_error};
 use synod_fs_client::inode::InodeError;
 use synod_fs_client::objects::{
-    ACL, Attributes, Body, ETAG, Key, ObjectAnswer, ObjectOp, ObjectQuery, Part, Upload,
+    ACL, Attributes, Body, ETAG, Key, ObjectAnswer, ObjectOp, ObjectQuery, Part, SOURCE_MODE,
+    Upload,
 };
 use synod_rights::Kind;
 
@@ -27,12 +28,6 @@ const MIN_PART_BYTES: u64 = 5 << 20;
 /// The first letter of an upload's id. Some clients take an id of decimal digits for a number, and
 /// lose its leading zeros. The letter is no hexadecimal digit, so older ids without it remain valid.
 const ID_PREFIX: char = 'u';
-/// The attribute of a copied part that holds the mode of its source.
-const SOURCE_MODE: &str = "s3.source-mode";
-
-fn source_mode(part: &Part) -> Option<u16> {
-    Some(u16::from_le_bytes(part.attributes.get(SOURCE_MODE)?[..].try_into().ok()?))
-}
 
 pub(crate) fn format_id(id: u64) -> String {
     format!("{ID_PREFIX}{id:016x}")
@@ -308,13 +303,7 @@ impl Gateway {
         // digests above were joined.
         let body = Body::Parts(id, parts.iter().map(|part| (part.number, part.id)).collect());
         match self.commit(call, key, body, &attributes).await {
-            Ok(stat) => {
-                let modes = parts.iter().filter_map(|part| source_mode(part));
-                if let Some(common) = modes.reduce(|common, mode| common & mode) {
-                    self.narrow(&stat, common).await?;
-                }
-                Ok(attributes)
-            }
+            Ok(_) => Ok(attributes),
             Err(CommitError::Stale) => {
                 Err(s3_error!(InvalidPart, "a part has just been sent again"))
             }

@@ -12,14 +12,13 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use hyper::header::{IF_MATCH, IF_NONE_MATCH};
 use s3s::dto::{self, CopySource, ETag, ETagCondition, Timestamp};
 use s3s::{S3Result, s3_error};
-use synod_fs_client::inode::{Op, Stat, Update};
+use synod_fs_client::inode::{Op, Stat};
 use synod_fs_client::objects::public::Acl;
 use synod_fs_client::objects::{
     Attributes, Body, Condition, ETAG, Key, MAX_KEY_BYTES, MAX_PAGE, Object, ObjectAnswer,
     ObjectOp, ObjectQuery, Put, TAGS,
 };
 use synod_fs_client::working::is_reserved_key;
-use synod_io::mode;
 use synod_rights::Kind;
 
 use crate::access::Requester;
@@ -287,29 +286,13 @@ impl Gateway {
                 _ => Body::Copy(object.opened.stat.status.id, etag.clone()),
             };
             match self.commit(&mut call, &key, body, &attributes).await {
-                Ok(stat) => {
-                    self.narrow(&stat, object.opened.stat.mode).await?;
-                    return Ok(copy_output(etag, &stat, &sums));
-                }
+                Ok(stat) => return Ok(copy_output(etag, &stat, &sums)),
                 // The source was written or freed after it was read, so `attributes` are outdated.
                 Err(CommitError::Stale) => {}
                 Err(error) => return Err(error.into()),
             }
         }
         Err(s3_error!(ServiceUnavailable, "the source keeps changing; nothing was copied"))
-    }
-
-    /// Takes from a new copy the rights that the group and others lack on its source.
-    pub(crate) async fn narrow(&self, copy: &Stat, source_mode: u16) -> S3Result {
-        let narrowed = mode::of_merged(copy.mode.into(), (source_mode & 0o777).into()) as u16;
-        if narrowed != copy.mode {
-            let mut update = Update::default();
-            update.mode = Some(narrowed);
-            self.client.update(copy.status.id, update).await.map_err(|error| {
-                s3_error!(InternalError, "the copy was made, but may have a wider mode: {error}")
-            })?;
-        }
-        Ok(())
     }
 
     /// The checksums of a copy. Its contents are read only if the source lacks a checksum of them.

@@ -18,7 +18,7 @@ use synod_fs_client::wire::Declined;
 use synod_fs_namespace::chunks::RequestId;
 use synod_fs_namespace::disks::{DiskAnswer, DiskCommand, DiskQuery, is_disk};
 use synod_fs_namespace::inode::{InodeAnswer, InodeError, InodeQuery, Op, SessionId, Subject};
-use synod_fs_namespace::objects::ObjectOp;
+use synod_fs_namespace::objects::{Body, ObjectOp};
 use synod_fs_namespace::{
     Answer, Command, Done, Drain, Entry, Error, Heartbeat, Namespace, Path, Query, Reports,
     Response, Roster, Survey,
@@ -148,16 +148,8 @@ impl Master {
             return Ok(Err(Error::BadPath));
         }
         let _turn = crate::removal::admit(self, &mut command).await?;
-        if let Command::Inode(_, _, Op::Object(op)) = &mut command
-            && let ObjectOp::Remove(key, conditions) | ObjectOp::RemoveAndHide(key, conditions) =
-                &**op
-        {
-            // An older member could not apply the newer command, whichever a client has sent.
-            let remove = match level >= Some(FeatureLevel::APPS) {
-                true => ObjectOp::RemoveAndHide,
-                false => ObjectOp::Remove,
-            };
-            **op = remove(key.clone(), conditions.clone());
+        if let Command::Inode(_, _, Op::Object(op)) = &mut command {
+            fit_to_level(op, level);
         }
 
         if let Some(make_bucket) = self.bucket_for(&command).await {
@@ -442,5 +434,23 @@ impl Master {
     /// The leader's address, if another node leads.
     pub(crate) fn leader(&self) -> Option<String> {
         self.group.http_address(self.group.status().log.leader?)
+    }
+}
+
+/// Gives a change of objects the newest form that every member can apply, whichever a client has sent.
+fn fit_to_level(op: &mut ObjectOp, level: Option<FeatureLevel>) {
+    match op {
+        ObjectOp::Remove(key, conditions) | ObjectOp::RemoveAndHide(key, conditions) => {
+            let hides = level >= Some(FeatureLevel::APPS);
+            let remove = if hides { ObjectOp::RemoveAndHide } else { ObjectOp::Remove };
+            *op = remove(key.clone(), conditions.clone());
+        }
+        // New contents have no source, and are not worth a copy of the command.
+        ObjectOp::Put(put) if matches!(put.body, Body::Bytes(..) | Body::Draft(_)) => {}
+        ObjectOp::Put(put) | ObjectOp::PutCopy(put) => {
+            let narrows = level >= Some(FeatureLevel::FENCES);
+            *op = if narrows { ObjectOp::PutCopy(put.clone()) } else { ObjectOp::Put(put.clone()) };
+        }
+        _ => {}
     }
 }

@@ -38,7 +38,7 @@ fn published_by(op: &ObjectOp) -> Option<String> {
         ObjectOp::MakeBucket(path, _, attributes) if any(attributes) => {
             return Some(format!("{:?}", path.as_str()));
         }
-        ObjectOp::Put(put) if any(&put.attributes) => &put.key,
+        ObjectOp::Put(put) | ObjectOp::PutCopy(put) if any(&put.attributes) => &put.key,
         ObjectOp::BeginUpload(key, _, attributes) if any(attributes) => key,
         ObjectOp::SetAttribute(key, name, Some(value)) if grants(name, value) => key,
         _ => return None,

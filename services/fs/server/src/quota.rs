@@ -51,7 +51,7 @@ pub(crate) async fn admit_object<'a>(
             are_limited.store(true, Relaxed);
             Some(turn.lock().await)
         }
-        ObjectOp::Put(_) if are_limited.load(Relaxed) => None,
+        ObjectOp::Put(_) | ObjectOp::PutCopy(_) if are_limited.load(Relaxed) => None,
         _ => return Ok(Ok(None)),
     };
 
@@ -127,7 +127,7 @@ pub(crate) async fn admit(
 async fn purge_objects(master: &Master, command: &Command) -> bool {
     let Command::Inode(_, _, Op::Object(op)) = command else { return false };
     let key = match &**op {
-        ObjectOp::Put(put) => &put.key,
+        ObjectOp::Put(put) | ObjectOp::PutCopy(put) => &put.key,
         ObjectOp::Draft(_, Some((key, _)))
         | ObjectOp::BeginUpload(key, ..)
         | ObjectOp::PutPart(key, ..) => key,

@@ -76,7 +76,7 @@ async fn both_steps_of_a_restore_read_the_same_backup_of_a_folder() {
     let second_step = async |name, flag| {
         let backup = old.cluster.path(name).display().to_string();
         let command = format!("restore {backup} --into cluster.toml --timeout-ms 60000{flag}");
-        cluster.synod_aside(&super::words(&command)).await
+        cluster.synod_aside(&words(&command)).await
     };
     let ran = second_step("other", "").await;
     assert!(ran.code == Some(6) && ran.err.contains("is not there"), "{ran:?}");

@@ -5,11 +5,12 @@
 
 use alloc::vec;
 use alloc::vec::Vec;
+use core::ops::BitAnd;
 
 use crate::chunks::Rules;
 
 use super::keys::{escape, is_plain, split};
-use super::{Attributes, Body, Condition, Key, MAX_KEY_BYTES, ObjectOp, Put};
+use super::{Attributes, Body, Condition, Key, MAX_KEY_BYTES, ObjectOp, Put, SOURCE_MODE};
 use crate::inode::{InodeError, Kind};
 use crate::quotas::Amount;
 use crate::removals::Remover;
@@ -29,7 +30,11 @@ impl<R: Rules> Namespace<R> {
                 return self.make_bucket(&path, &owner, attributes);
             }
             ObjectOp::Draft(layout, intent) => return self.make_draft(layout, intent),
-            ObjectOp::Put(put) => return self.put(*put),
+            ObjectOp::Put(put) => return self.put(*put, u16::MAX),
+            ObjectOp::PutCopy(put) => {
+                let allowed_mode = self.source_mode(&put.body) | 0o700;
+                return self.put(*put, allowed_mode);
+            }
             ObjectOp::RemoveBucket(path) => self.remove_bucket(&path)?,
             ObjectOp::Discard(id) => self.discard_draft(id),
             ObjectOp::Remove(key, conditions) => drop(self.remove_object(&key, &conditions)?),
@@ -234,7 +239,24 @@ impl<R: Rules> Namespace<R> {
         }
     }
 
-    fn put(&mut self, put: Put) -> Changed {
+    /// The rights that all sources of the contents grant.
+    fn source_mode(&self, body: &Body) -> u16 {
+        let of_part = |(_, id): &(u16, InodeId)| {
+            let stored = self.details.get(id)?.attribute(SOURCE_MODE)?;
+            Some(u16::from_le_bytes(stored[..].try_into().ok()?))
+        };
+        match body {
+            // `check_body` refuses a missing source.
+            Body::Copy(id, _) => self.inodes.get(id).map_or(0, |source| source.access.mode),
+            Body::Parts(_, parts) => {
+                parts.iter().filter_map(of_part).fold(u16::MAX, BitAnd::bitand)
+            }
+            Body::Bytes(..) | Body::Draft(_) => u16::MAX,
+        }
+    }
+
+    /// The object gets no right outside `allowed_mode`.
+    fn put(&mut self, put: Put, allowed_mode: u16) -> Changed {
         let Put { key, body, owner, attributes, conditions } = put;
         self.bucket(&key.bucket)?;
         let mut access = Access::new(&owner, 0o644);
@@ -260,7 +282,9 @@ impl<R: Rules> Namespace<R> {
 
         let now_ms = self.counters.now_ms;
         access.group.clone_from(&self.inodes[&directory].access.group);
-        let access = self.intern(kept_access.unwrap_or(access));
+        let mut access = kept_access.unwrap_or(access);
+        access.mode &= allowed_mode;
+        let access = self.intern(access);
         let inode = Inode::new(self.inodes[&id].layout, access, now_ms);
         self.put_inode(id, Inode { size, ..inode });
         // The time of creation replaces the record of the draft's last write.
