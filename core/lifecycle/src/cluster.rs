@@ -26,7 +26,7 @@ impl FeatureLevel {
     pub const FOUNDING: Self = Self(7);
     /// Adds the identities, accounts and kept versions of apps, and the cluster's settings for tasks.
     pub const APPS: Self = Self(8);
-    /// Adds changes of files that name their session.
+    /// Adds changes of files that name their session, and copies of objects that keep a narrow mode.
     pub const FENCES: Self = Self(9);
     /// The highest level that this program supports.
     pub const SUPPORTED: Self = Self::FENCES;

@@ -132,7 +132,7 @@ async fn ctrl_c_ends_the_children_and_the_script_around_the_holder() {
     for first_step in ["true", "read -r _"] {
         let work = format!("{first_step}; sleep 600 & echo $! >child; echo started; wait");
         fs::write(cluster.path("work"), work).unwrap();
-        let script = r#"trap : INT; sh -c 'lock sh work; echo next'; echo "exit $?""#;
+        let script = "trap : INT; sh -c 'lock sh work; echo next'\necho \"exit $?\"";
         let Some(mut session) = Session::start(&cluster, "1h", script) else { return };
         session.press("\n");
         session.shows("started").await;
