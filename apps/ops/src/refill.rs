@@ -210,7 +210,8 @@ mod tests {
         let mut node = Node::default();
         node.status.services.insert("fs".into(), Service::default());
         node.status.unrestored.push("fs".into());
-        let mut survey = Survey { nodes: vec![node; 3], ..Survey::default() };
+        let mut survey = Survey::default();
+        survey.nodes.resize(3, node);
         assert!(is_awaited_by_all(&survey, "fs"));
 
         survey.nodes[0].status.unrestored.clear();

@@ -25,7 +25,7 @@ const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
 /// The cluster and the disk around the services of a node.
 pub(crate) struct Environment {
     cluster: watch::Receiver<ClusterState>,
-    /// The same state, unless an earlier run has seen the end of a restore. A replay of the
+    /// The cluster's state, unless an earlier run has seen the end of a restore. A replay of the
     /// log shows a finished restore as unfinished, and without a majority it gets no further.
     pub(crate) restoring: Option<watch::Receiver<ClusterState>>,
     pub(crate) reserve: DiskReserve,
@@ -34,7 +34,7 @@ pub(crate) struct Environment {
 
 impl HttpServer {
     /// Connects the server to the cluster's state and to the node's disk. Call it before serving.
-    /// `is_restored` says that an earlier run has seen the end of a restore.
+    /// `is_restored` is set if an earlier run has seen the end of a restore.
     pub fn attach(
         &self,
         cluster: watch::Receiver<ClusterState>,

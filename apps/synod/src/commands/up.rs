@@ -191,16 +191,7 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
         tokio::select! {
             leader = cluster.ready(), if !is_ready => {
                 is_ready = true;
-                if let Err(error) = cluster.record_founding(&args.dir) {
-                    note!("the founding cannot be written into {CLUSTER_FILE}: {error}");
-                }
-                let unrestored = Vec::from_iter(cluster.unrestored().await);
-                if args.json {
-                    print_json(&json!({ "event": "ready", "leader": leader, "unrestored": unrestored }));
-                } else {
-                    let how_to_stop = "Ctrl-C stops the cluster; the same command starts it again with its data.";
-                    output::show_how_to_use(leader, &unrestored, &cluster.described, &cluster.nodes.pids(), &args.dir, how_to_stop).await;
-                }
+                announce(&cluster, leader, args).await;
             }
             node = cluster.start_requested(&args.dir) => match cluster.start_again(&args.dir, node) {
                 Ok(pid) => {
@@ -251,4 +242,27 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
         print_json(&json!({ "event": "stopped" }));
     }
     Ok(Exit::Done)
+}
+
+/// Records the founding of a cluster that has started, and prints how to use it.
+async fn announce(cluster: &Local, leader: u64, args: &UpArgs) {
+    if let Err(error) = cluster.record_founding(&args.dir) {
+        note!("the founding cannot be written into {CLUSTER_FILE}: {error}");
+    }
+    let unrestored = Vec::from_iter(cluster.unrestored().await);
+    if args.json {
+        print_json(&json!({ "event": "ready", "leader": leader, "unrestored": unrestored }));
+    } else {
+        let how_to_stop =
+            "Ctrl-C stops the cluster; the same command starts it again with its data.";
+        output::show_how_to_use(
+            leader,
+            &unrestored,
+            &cluster.described,
+            &cluster.nodes.pids(),
+            &args.dir,
+            how_to_stop,
+        )
+        .await;
+    }
 }

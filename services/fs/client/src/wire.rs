@@ -27,7 +27,7 @@ use tokio::time::timeout;
 pub const ROUTE: &str = "/fs/connect";
 /// The protocol's name and version.
 pub const PROTOCOL: &str = "synod-fs/1";
-/// The header by which a node says that it reads [`Request::InSession`]. Nodes of 0.1.6 do not.
+/// The header by which a node announces that it reads [`Request::InSession`]. Nodes of 0.1.6 do not.
 pub const SESSIONS_HEADER: &str = "synod-fs-sessions";
 /// Idle time after which a node closes a connection.
 pub const IDLE: Duration = Duration::from_secs(30);

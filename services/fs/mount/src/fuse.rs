@@ -251,7 +251,7 @@ impl Filesystem for Fuse {
         };
         self.answer(request, reply, read, |reply, parts| match parts {
             Ok(parts) => {
-                reply.data_vectored(&Vec::from_iter(parts.iter().map(|part| IoSlice::new(part))))
+                reply.data_vectored(&Vec::from_iter(parts.iter().map(|part| IoSlice::new(part))));
             }
             Err(errno) => reply.error(errno),
         });

@@ -65,7 +65,7 @@ impl<R: Rules> Namespace<R> {
     }
 
     /// The drafts of WebHDFS whose writers have died, as of this time since 1970. Other drafts have no
-    /// lock, so nothing tells a dead writer from one that is paused or waits for its pipe.
+    /// lock, so a dead writer looks like one that is paused or waits for its pipe.
     pub fn abandoned_drafts(&self, now_ms: u64) -> Vec<Path> {
         let abandoned = self.named_drafts.iter().filter_map(|(directory, name)| {
             let id = self.lookup((*directory, name))?;

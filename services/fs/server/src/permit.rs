@@ -247,23 +247,9 @@ pub(crate) fn authorize_by_path(caller: &Caller, request: &Request) -> Result<()
 fn authorize_by(caller: &Caller, request: &Request, locate: Locate<'_>) -> Result<(), Denial> {
     let require_node = || require_node(caller);
     match request {
-        Request::Command(Command::Change(_, path, change)) => match change {
-            // Either shows the contents under another name.
-            Change::Rename { to, .. } => {
-                [(Kind::Write, path), (Kind::Read, path), (Kind::Write, to)]
-                    .into_iter()
-                    .try_for_each(|(kind, path)| may(caller, kind, path))
-            }
-            Change::Snapshot(to) => {
-                may(caller, Kind::Read, path).and_then(|()| may(caller, Kind::Write, to))
-            }
-            Change::MakeDirectory(_)
-            | Change::Create { .. }
-            | Change::Delete { .. }
-            | Change::Undelete
-            | Change::Purge
-            | Change::Set(_) => may(caller, Kind::Write, path),
-        },
+        Request::Command(Command::Change(_, path, change)) => {
+            authorize_change(caller, path, change)
+        }
         Request::Command(Command::Inode(
             _,
             _,
@@ -325,6 +311,24 @@ fn authorize_by(caller: &Caller, request: &Request, locate: Locate<'_>) -> Resul
         | Request::Read(..)
         | Request::InSession(_)
         | Request::Within(..) => require_node(),
+    }
+}
+
+fn authorize_change(caller: &Caller, path: &Path, change: &Change) -> Result<(), Denial> {
+    match change {
+        // Either shows the contents under another name.
+        Change::Rename { to, .. } => [(Kind::Write, path), (Kind::Read, path), (Kind::Write, to)]
+            .into_iter()
+            .try_for_each(|(kind, path)| may(caller, kind, path)),
+        Change::Snapshot(to) => {
+            may(caller, Kind::Read, path).and_then(|()| may(caller, Kind::Write, to))
+        }
+        Change::MakeDirectory(_)
+        | Change::Create { .. }
+        | Change::Delete { .. }
+        | Change::Undelete
+        | Change::Purge
+        | Change::Set(_) => may(caller, Kind::Write, path),
     }
 }
 
