@@ -8,7 +8,7 @@ use synod_engine::{ClusterId, FoundingId, GroupId, NodeId};
 use synod_raft::Raft;
 use synod_runtime::volumes::{MARKER_FILE, Marker, Volume, Volumes};
 use synod_runtime::{
-    AnySeed, Endpoints, FaultKind, Identity, Lock, NodeConfig, Oneshot, Seed, repair,
+    AnySeed, Endpoints, FaultKind, Identity, Lock, NodeConfig, Oneshot, Seed, StartError, repair,
     start_on_volumes,
 };
 
@@ -28,9 +28,12 @@ async fn used(dir: &Path) -> NodeConfig {
 }
 
 fn assert_absent(config: &NodeConfig) {
-    for error in [begin(config).map(drop).unwrap_err(), config.check().unwrap_err()] {
+    let assert_kind = |error: StartError| {
         assert_eq!(error.kind(), Some(FaultKind::Absent), "{error}");
-    }
+    };
+    // The check may need a record that the start writes, so a start that fails otherwise is reported first.
+    assert_kind(begin(config).map(drop).unwrap_err());
+    assert_kind(config.check().unwrap_err());
 }
 
 async fn assert_starts(config: &NodeConfig) {

@@ -37,7 +37,7 @@ fn edit(cluster: &Cluster, node: usize, from: &str, to: &str) {
 #[ignore = "ci: starts real processes"]
 async fn a_drain_is_shown_until_it_is_cancelled_and_never_takes_the_last_voter() {
     let cluster = Cluster::start(2).await;
-    await_state(&cluster, 1, |state| state["level"] == 8).await;
+    await_state(&cluster, 1, |state| state["level"] == 9).await;
     assert_eq!(cluster.synod_with_long_timeout(&["members", "drain", "2"]).code, Some(0));
     await_state(&cluster, 2, |state| state["draining"][0] == 2).await;
     let keys = cluster.synod_with_long_timeout(&["kv", "range"]).out;
@@ -64,7 +64,7 @@ async fn a_drain_is_shown_until_it_is_cancelled_and_never_takes_the_last_voter()
 #[ignore = "ci: starts real processes"]
 async fn a_node_announces_its_restart_and_status_gives_the_reason_for_a_low_disk() {
     let mut cluster = Cluster::start(3).await;
-    await_state(&cluster, 3, |state| state["level"] == 8).await;
+    await_state(&cluster, 3, |state| state["level"] == 9).await;
     cluster.signal(3, Signal::TERM);
     assert_eq!(cluster.ended(3).await, Some(0));
     await_state(&cluster, 1, |state| state["restarting"]["3"].is_u64()).await;

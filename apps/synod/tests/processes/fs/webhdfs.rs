@@ -188,17 +188,18 @@ async fn a_second_writer_is_refused_and_the_first_goes_on() {
 async fn an_upload_fails_if_its_directory_is_deleted_or_moved() {
     let (cluster, client) = start(1, "").await;
     let delete = || Change::Delete { recursive: true };
-    for (changes, status) in [
-        (vec![delete()], " 404 "),
-        (vec![delete(), Change::Purge], " 403 "),
-        (vec![Change::Rename { to: path("/moved"), replace: false }], " 404 "),
+    for (changes, statuses) in [
+        (vec![delete()], &[" 404 "][..]),
+        // The write fails, or the opening of the draft if the purge comes before that.
+        (vec![delete(), Change::Purge], &[" 403 ", " 404 "]),
+        (vec![Change::Rename { to: path("/moved"), replace: false }], &[" 404 "]),
     ] {
         let stream = begin_upload(&cluster, &client, "/d/f").await;
         for change in changes {
             client.change(&path("/d"), change).await.unwrap();
         }
         let page = finish_upload(stream);
-        assert!(page.contains(status), "{page}");
+        assert!(statuses.iter().any(|status| page.contains(status)), "{page}");
     }
 }
 
