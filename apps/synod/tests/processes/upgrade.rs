@@ -139,7 +139,7 @@ async fn an_older_peer_and_a_low_peer_version_are_refused_with_advice() {
     stream.write_all(&hello).unwrap();
     let mut refusal = Vec::new();
     stream.read_to_end(&mut refusal).unwrap();
-    assert!(refusal.ends_with(b"synod/p2\x0e\x00\x02\x0e"), "{refusal:?}");
+    assert!(refusal.ends_with(b"synod/p2\x0f\x00\x02\x0f"), "{refusal:?}");
     let advice = "stop all nodes to upgrade, or upgrade to 0.1.5 first";
     until("the advice is logged", async || log_of(&cluster, 1).contains(advice).then_some(()))
         .await;
