@@ -102,7 +102,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// This command with [whole paths](Permission::with_whole_path). `holds` tells whether a role has
+    /// This command with [whole paths](Permission::with_whole_path). `holds` returns whether a role has
     /// a permission. Call it before proposing: the state machine takes every prefix as it is, so
     /// that the logs of earlier releases keep their meaning.
     #[must_use]

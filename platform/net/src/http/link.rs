@@ -1,6 +1,6 @@
 //! Links with a token, for a browser whose user the kernel cannot name, as under WSL.
 //!
-//! A process has one token, which exists only in its memory. Whoever shows it counts as the process's
+//! A process has one token, which exists only in its memory. A caller with it counts as the process's
 //! own user. `GET /PAGE?token=TOKEN` sets a cookie, and redirects to `/link-ID/PAGE`.
 //!
 //! A browser sends a host's cookies to all of its ports, where other users may listen. This cookie is
