@@ -5,20 +5,24 @@
 //! | accept TCP connections | [`serve`]; [`accept`] or [`accept_limited`] in a loop of your own |
 //! | serve a protocol at every port of a node | [`SharedPorts`] |
 //! | exchange messages over a byte stream | [`Framed`], async or blocking |
+//! | agree on the version of a protocol | [`hello`] |
+//! | encode a control message, so that it can gain a field | [`named`] |
 //! | notice a peer whose machine has vanished | [`tcp`] |
 //! | try the nodes of a cluster in turn | [`Failover`] |
 //! | find out whether a failed request changed anything | [`Error::outcome`] |
 //! | send HTTP requests, upgrade connections | `http::Client` (feature `http`) |
 //! | serve HTTP | `http::serve`, or `http::BackgroundServer` without an async runtime |
 //!
-//! The crate defines no wire format. TLS and credentials come from [`synod_tls`].
+//! Each protocol defines its own messages. TLS and credentials come from [`synod_tls`].
 
 mod accept;
 mod error;
 mod failover;
 mod framed;
+pub mod hello;
 #[cfg(feature = "http")]
 pub mod http;
+pub mod named;
 mod shared_ports;
 #[cfg(unix)]
 pub mod tcp;

@@ -14,6 +14,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use synod_tls::{Credential, Refused, Stream, send_and_close};
 use tokio::sync::mpsc;
 
+use crate::hello;
+
 /// Maximum number of connections that wait for a listener to take them.
 const MAX_WAITING: usize = 64;
 
@@ -216,13 +218,13 @@ fn classify(first: &[u8]) -> Verdict {
             return Verdict::TooShort;
         }
     }
-    // A client's hello is a frame of format 1 and kind 1 with a length of 16 to 28 bytes. Its
-    // layout is the same in every version. A peer's hello is longer, and its payload begins with
-    // "synod".
+    // A client's first frame has format 1 and a length of 16 to 28 bytes. It is a hello, or has kind
+    // 1 as in release 0.1.6. A peer's first frame is longer, and its payload begins with "synod".
     let fits = |(offset, byte): (usize, &u8)| match offset {
         0 => (16..=28).contains(byte),
         1..=3 => *byte == 0,
-        12 | 13 => *byte == 1,
+        12 => *byte == 1,
+        13 => matches!(*byte, 1 | hello::FRAME_KIND),
         18 => *byte != b's',
         _ => true,
     };

@@ -5,6 +5,8 @@ use http_body_util::Full;
 use hyper::header::{CONNECTION, CONTENT_TYPE, HOST, HeaderName, HeaderValue, UPGRADE};
 use hyper::{HeaderMap, Method, Uri};
 
+use crate::hello::Hello;
+
 /// An HTTP request without a server address. A path includes its query.
 #[derive(Clone, Debug)]
 pub struct Request {
@@ -51,6 +53,12 @@ impl Request {
     #[must_use]
     pub fn upgrade(self, protocol: &'static str) -> Self {
         self.header(CONNECTION, "upgrade").header(UPGRADE, protocol)
+    }
+
+    /// Offers the versions of the protocol that the connection is upgraded to.
+    pub fn hello(mut self, hello: Hello) -> Self {
+        hello.write_header(&mut self.headers);
+        self
     }
 
     pub(super) fn to(&self, address: &str) -> hyper::http::Result<hyper::Request<Full<Bytes>>> {

@@ -5,6 +5,7 @@
 mod accept;
 mod failover;
 mod framed;
+mod hello;
 mod http;
 mod shared_ports;
 #[cfg(target_os = "linux")]
