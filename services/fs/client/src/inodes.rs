@@ -45,7 +45,7 @@ impl Client {
         Ok(ask!(self, Open(subject.into())))
     }
 
-    /// Like `open_inode`, for the inode that has this name. Needs [level 8](crate::Session::has_level_8).
+    /// Like `open_inode`, for the inode that has this name.
     pub async fn open_name(&self, name: Name) -> Result<Option<Opened>, Error> {
         Ok(ask!(self, OpenName(name)))
     }

@@ -88,7 +88,6 @@ struct State {
     /// The value of `until` by the wall clock, in milliseconds since 1970.
     until_wall_ms: u64,
     has_failed: bool,
-    has_level_8: bool,
     seen: u64,
     /// The list of open files that the master has.
     listed: Option<BTreeSet<InodeId>>,
@@ -158,12 +157,6 @@ impl Session {
     #[must_use]
     pub fn id(&self) -> SessionId {
         lock(&self.shared.state).id
-    }
-
-    /// Whether a renewal has shown that every member can read the requests of feature level 8.
-    #[must_use]
-    pub fn has_level_8(&self) -> bool {
-        lock(&self.shared.state).has_level_8
     }
 
     /// A lock of this session on a whole file. Take it with [`Op::Lock`].
@@ -250,7 +243,6 @@ impl State {
             until: None,
             until_wall_ms: 0,
             has_failed: false,
-            has_level_8: false,
             seen: 0,
             listed: None,
         }
@@ -324,7 +316,6 @@ impl Shared {
         (state.until, state.seen, state.listed) =
             (Some(sent_at + self.timeout), outcome.number, open);
         state.until_wall_ms = sent_wall_ms.saturating_add(self.timeout.as_millis() as u64);
-        state.has_level_8 = outcome.is_granted;
         Ok(now < sent_at + self.timeout)
     }
 }

@@ -37,7 +37,7 @@ impl Mount {
     pub(crate) async fn look_up(&self, name: Name, thread: u32) -> Result<Option<Stat>> {
         let client = self.client()?;
         lock(&self.lookups).retain(|earlier| earlier.thread != thread);
-        if thread == 0 || !self.session.has_level_8() || self.is_write_only.load(Relaxed) {
+        if thread == 0 || self.is_write_only.load(Relaxed) {
             return client.lookup(name).await.map_err(errno);
         }
 

@@ -379,7 +379,7 @@ pub struct Outcome {
     /// The inodes that the operation has changed, as they are now.
     pub stats: Vec<Stat>,
     /// Whether a `Make` has begun or extended its reservation, a `Lock` comes with the offer of a
-    /// delegation, a `Delegate` has got it, or a `Renew` has found feature level 8.
+    /// delegation, or a `Delegate` has got it.
     pub is_granted: bool,
     /// Whether a renewal has begun its session, so that earlier locks are gone.
     pub is_new_session: bool,
@@ -391,8 +391,8 @@ pub struct Outcome {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum InodeQuery {
-    /// Whether the master accepts an [`Op`]. Only clients of 0.1.5 ask for this and the other flags.
-    IsExtended,
+    /// No client sends a retired query. They keep the numbers of the following variants.
+    Retired1,
     /// The attributes of an inode.
     Stat(Subject),
     /// The attributes of the inode that has this name.
@@ -407,8 +407,7 @@ pub enum InodeQuery {
     Conflict(Subject, Lock),
     /// A directory with snapshots, at or below this one.
     Snapshotted(Subject),
-    /// Whether the master accepts the requests of feature level 5, such as those below.
-    HasObjects,
+    Retired2,
     /// The space at an inode.
     Room {
         /// The inode.
@@ -422,11 +421,10 @@ pub enum InodeQuery {
     Quotas(Subject),
     /// A query about buckets or objects.
     Object(Box<ObjectQuery>),
-    /// Whether the master follows the rules of feature level 6.
-    HasLevel6,
+    Retired3,
     /// Whether the master accepts staged contents from the caller.
     MayStage,
-    /// `Lookup` and `Open` in one. Needs feature level 8, like the next.
+    /// `Lookup` and `Open` in one.
     OpenName(Name),
     /// The delegations of a session that other clients wait for, at most a [`PAGE`](crate::PAGE).
     Recalls(SessionId),
@@ -436,8 +434,7 @@ pub enum InodeQuery {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum InodeAnswer {
-    /// Whether the master accepts an [`Op`].
-    IsExtended(bool),
+    Retired1,
     /// The attributes.
     Stat(Stat),
     /// The attributes; `None` if the directory has no such name.
@@ -452,17 +449,15 @@ pub enum InodeAnswer {
     Conflict(Option<Lock>),
     /// The directory's path, if there is such a directory.
     Snapshotted(Option<String>),
-    /// Whether the master accepts them.
-    HasObjects(bool),
+    Retired2,
     /// The space.
     Room(Room),
     /// The quotas, by the paths of their directories.
     Quotas(Vec<(String, Quota)>),
     /// The answer about buckets or objects.
     Object(ObjectAnswer),
-    /// Whether the master follows them.
-    HasLevel6(bool),
-    /// Whether the master accepts them.
+    Retired3,
+    /// Whether the master accepts staged contents.
     MayStage(bool),
     /// The inode; `None` if the directory has no such name.
     OpenName(Option<Opened>),

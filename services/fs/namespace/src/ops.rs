@@ -160,6 +160,8 @@ impl<R: Rules> Namespace<R> {
             Op::Recall(_) => Vec::new(),
             Op::Renew(renewal) => {
                 outcome.is_new_session = self.renew(renewal)?;
+                // No client of this release reads the bit. Checkpoints keep each session's last
+                // response, so a replay must still set it.
                 outcome.is_granted = self.has_level_8();
                 Vec::new()
             }
@@ -194,7 +196,9 @@ impl<R: Rules> Namespace<R> {
 
     pub(crate) fn answer_inode_query(&self, query: &InodeQuery) -> Result<InodeAnswer, InodeError> {
         Ok(match query {
-            InodeQuery::IsExtended => InodeAnswer::IsExtended(self.is_extended),
+            InodeQuery::Retired1 | InodeQuery::Retired2 | InodeQuery::Retired3 => {
+                return Err(Error::Malformed.into());
+            }
             InodeQuery::Stat(subject) => InodeAnswer::Stat(self.stat(self.subject(subject)?)),
             InodeQuery::Lookup(name) => {
                 InodeAnswer::Lookup(self.lookup(self.entry_of(name)?).map(|id| self.stat(id)))
@@ -223,8 +227,6 @@ impl<R: Rules> Namespace<R> {
                 InodeAnswer::Conflict(self.conflict(self.subject(subject)?, lock)?)
             }
             InodeQuery::Recalls(session) => InodeAnswer::Recalls(self.recalled_from(*session)),
-            InodeQuery::HasObjects => InodeAnswer::HasObjects(self.has_objects),
-            InodeQuery::HasLevel6 => InodeAnswer::HasLevel6(self.has_level_6),
             InodeQuery::MayStage => InodeAnswer::MayStage(self.has_level_7() && self.has_level_6),
             InodeQuery::Room { subject, .. } => {
                 InodeAnswer::Room(self.room(self.subject(subject)?))

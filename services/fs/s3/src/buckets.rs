@@ -7,7 +7,7 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use s3s::dto::{self, Bucket};
 use s3s::{S3ErrorCode, S3Result, s3_error, xml};
-use synod_fs_client::inode::{InodeError, Op};
+use synod_fs_client::inode::Op;
 use synod_fs_client::objects::public::{Acl, Action};
 use synod_fs_client::objects::{
     Attributes, ObjectAnswer, ObjectOp, ObjectQuery, check_bucket_name,
@@ -56,12 +56,7 @@ impl Gateway {
             while self.bucket_attributes(&path).await.is_err() {
                 match self.client.make_bucket(&path, &Requester::Configured.name()).await {
                     Ok(_) | Err(Error::Refused(Refusal::Exists)) => break,
-                    // A leader that runs 0.1.5 refuses objects until it has seen feature level 7.
-                    Err(
-                        Error::Unavailable(_)
-                        | Error::Unknown(_)
-                        | Error::Inode(InodeError::NotUpgraded | InodeError::LacksObjects),
-                    ) => sleep(START_PAUSE).await,
+                    Err(Error::Unavailable(_) | Error::Unknown(_)) => sleep(START_PAUSE).await,
                     Err(error) => {
                         tracing::error!("s3: the bucket {name} cannot be made: {error}");
                         break;

@@ -55,11 +55,7 @@ pub(crate) fn translate(error: Error) -> S3Error {
             MetadataTooLarge,
             "the settings and metadata of a bucket or object have at most 64 KiB"
         ),
-        // A leader of 0.1.5 gives the last two until it has seen the feature level.
-        Error::Unavailable(_)
-        | Error::Inode(InodeError::LacksObjects | InodeError::NotUpgraded) => {
-            s3_error!(ServiceUnavailable, "{error}")
-        }
+        Error::Unavailable(_) => s3_error!(ServiceUnavailable, "{error}"),
         error => s3_error!(InternalError, "{error}"),
     }
 }

@@ -35,7 +35,7 @@ impl Master {
             }
         }
 
-        // No request waits for this flag, because members of 0.1.5 could not apply it.
+        // No request waits for this flag, because a cluster may be held at an earlier level.
         while self.group.look(Namespace::has_level_8).await != Some(true) {
             let level = lock(&self.cluster_state).as_ref().map(|cluster| cluster.level);
             if level >= Some(FeatureLevel::APPS) && self.roster().is_some() {

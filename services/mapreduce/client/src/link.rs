@@ -40,7 +40,7 @@ pub enum Down {
     Nodes(Vec<String>),
     /// The work that the worker should have.
     Orders(Orders),
-    /// Another process has the worker's name. A worker of 0.1.5 cannot decode this, and keeps trying.
+    /// Another process has the worker's name.
     Duplicate,
 }
 

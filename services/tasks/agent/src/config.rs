@@ -279,7 +279,6 @@ impl Config {
         let of_node = placement.node.zip(placement.incarnation);
         let of_node = of_node
             .map(|(node, incarnation)| node_attributes(NodeId(node), Incarnation(incarnation)));
-        // A master of 0.1.5 gives no task with a user to an agent whose isolation lacks the word "users".
         let can_switch = self.agent.switch_user && rustix::process::geteuid().is_root();
         let users = match can_switch {
             true if user::can_assume_app_users() => format!("users, {}", own_user::ISOLATION),

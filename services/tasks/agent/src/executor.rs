@@ -60,13 +60,10 @@ pub async fn execute() -> io::Result<()> {
     let info: Value =
         serde_json::from_str(line.strip_suffix('\n').ok_or(io::ErrorKind::UnexpectedEof)?)?;
     let variable = |name| std::env::var(name).map_err(io::Error::other);
-    let (command, confidential) = match &info {
-        // An agent of 0.1.5 starts this program if its own file has been replaced.
-        Value::Array(_) => {
-            (None, Some(Confidential { secrets: Vec::deserialize(&info)?, identity: None }))
-        }
-        _ if variable("MESOS_FRAMEWORK_ID")? == BUILT_IN => (None, Option::deserialize(&info)?),
-        _ => (Field("command", &info).maybe(Command::read).map_err(io::Error::other)?, None),
+    let (command, confidential) = if variable("MESOS_FRAMEWORK_ID")? == BUILT_IN {
+        (None, Option::<Confidential>::deserialize(&info)?)
+    } else {
+        (Field("command", &info).maybe(Command::read).map_err(io::Error::other)?, None)
     };
     let port =
         variable("MESOS_AGENT_ENDPOINT")?.rsplit(':').next().and_then(|text| text.parse().ok());

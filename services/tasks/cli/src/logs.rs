@@ -255,12 +255,7 @@ impl Log<'_> {
         let fail = |why: String| Failure::new(Exit::NotDone, format!("{file} of {id}: {why}"));
         let query = log_query(self.task, file, offset);
         let route = format!("times?{query}&since_ms={}", since.as_millisecond().max(0));
-        let Answer { bytes, next } =
-            self.insist(&route).await.map_err(|error| match error.exit {
-                // A master of 0.1.5 lacks the route.
-                Exit::Usage => fail("the master knows no times; upgrade it".into()),
-                _ => fail(error.what),
-            })?;
+        let Answer { bytes, next } = self.insist(&route).await.map_err(|error| fail(error.what))?;
         let stamps = serde_json::from_slice(&bytes).map_err(|error| fail(error.to_string()))?;
         Ok((next.unwrap_or(offset), stamps))
     }

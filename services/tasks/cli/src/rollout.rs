@@ -50,10 +50,6 @@ pub(crate) async fn rollback(
     json: bool,
 ) -> Result<Exit> {
     let app = &master.overview(Some(name)).await?["apps"][0];
-    if to.is_some() && app.is_object() && app["earlier_versions"].is_null() {
-        let why = "the master runs an older release, which would ignore --to; nothing was changed";
-        return Err(Failure::new(Exit::NotDone, why));
-    }
     // With the version, a request that is repeated after a failover does not go back twice.
     let to = to.map(u64::from).or(app["rollback_version"].as_u64());
     let plan = master.post("rollback", &json!({ "name": name, "to": to })).await?;

@@ -154,11 +154,7 @@ impl Secret {
     /// Reads the value, as the agent of this task.
     pub async fn fetch_for(&self, task: &str, nodes: &mut Masters) -> Fetched<Bytes> {
         let path = format!("{SECRET_ROUTE}?task={}&variable={}", escape(task), self.variable);
-        match fetch(nodes, &path, Ask::Get).await? {
-            // A master of 0.1.5 lacks the route.
-            Err((StatusCode::NOT_FOUND, _)) => self.fetch(nodes).await,
-            value => Ok(value.map_err(|(_, why)| why)),
-        }
+        Ok(fetch(nodes, &path, Ask::Get).await?.map_err(|(_, why)| why))
     }
 }
 

@@ -291,8 +291,7 @@ pub enum ToAgent {
         container: ContainerId,
         data: Text,
     },
-    /// Another process has the agent's id, and this one must exit. An agent of 0.1.5 cannot decode
-    /// this, and keeps trying.
+    /// Another process has the agent's id, and this one must exit.
     Duplicate(Text),
 }
 

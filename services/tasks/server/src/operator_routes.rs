@@ -171,7 +171,7 @@ impl Submission {
             if options.port.is_none() {
                 return Err(bad("proxy_protocol needs a port"));
             }
-            // A member of 0.1.5 may become the master, and its routes would lack the setting.
+            // A cluster that is held at an earlier level may return to a release without the setting.
             if !master.0.reaches_level(FeatureLevel::APPS).await {
                 let why = "proxy_protocol needs all members to be upgraded; nothing was changed";
                 return Err(refuse(StatusCode::CONFLICT, why));

@@ -48,7 +48,7 @@ pub(crate) fn bind_agent(
     let known = registry.agents.get(&agent.id).filter(|known| known.standing != Standing::Gone);
     let is_taken = known.is_some_and(|known| match known.info.attributes.get(HOLDER_ATTRIBUTE) {
         Some(recorded) => recorded != holder,
-        // A master of 0.1.5 has recorded none.
+        // A node's own agent has none, and neither has one in a registry that 0.1.5 has written.
         None => known.info.node().is_some(),
     });
     if is_taken {

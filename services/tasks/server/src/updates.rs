@@ -66,9 +66,6 @@ pub(crate) async fn apply(master: AtMaster, access: Access, request: Request) ->
             "action": action,
             "version": version,
             "changes": changes(app, &planned, settings, &planned_options),
-            // The command of 0.1.5 refuses a master without these two.
-            "knows_options": true,
-            "knows_time_limit": true,
             "dry_run": is_dry_run,
         }))
     };

@@ -138,9 +138,9 @@ impl InodeQuery {
     #[must_use]
     pub fn subject_by(&self, locate: Locate<'_>) -> Option<Path> {
         match self {
-            Self::IsExtended
-            | Self::HasObjects
-            | Self::HasLevel6
+            Self::Retired1
+            | Self::Retired2
+            | Self::Retired3
             | Self::MayStage
             | Self::Recalls(_) => None,
             Self::Lookup(name) | Self::OpenName(name) => Some(name.scope_by(locate)),

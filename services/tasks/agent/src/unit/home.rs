@@ -65,9 +65,7 @@ impl Home {
         open_in(&folder, SOCKET, OFlags::CREATE | OFlags::EXCL).ok();
         let lock = open_in(&folder, LOCK, OFlags::CREATE)?;
         if lock.try_lock().is_err() {
-            tracing::info!(
-                "the unit waits for the node's own agent; a node of 0.1.5 must be restarted"
-            );
+            tracing::info!("the unit waits for the node's own agent");
             while lock.try_lock().is_err() {
                 sleep(RETRY_PAUSE).await;
             }
