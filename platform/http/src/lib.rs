@@ -79,6 +79,7 @@ mod slots;
 mod standalone;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 mod usage;
 
 pub use accept::{Protocol, SharedProtocol, accept, accept_passed, accept_shared};
@@ -111,3 +112,4 @@ pub use shared_routes::{HttpConnection, SharedRoutes};
 pub use slots::{ConnectionSlot, ConnectionSlots, SlotLimits};
 pub use standalone::StandaloneServer;
 pub use synod_tls::send_and_close;
+pub use upgrade::agree_on_upgrade;

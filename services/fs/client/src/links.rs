@@ -156,9 +156,7 @@ impl Links {
             let failure = match attempt.await {
                 Ok(answer) => return Ok(answer),
                 Err(Declined::NotLeader(leader)) => Failure::NotLeader(leader),
-                Err(Declined::Refused(why)) if Denial::decode(&why).is_some() => {
-                    Failure::Denied(why)
-                }
+                Err(Declined::Denied(why)) => Failure::Denied(why),
                 Err(Declined::Refused(why)) => Failure::Refused(why),
                 Err(Declined::Unknown) => Failure::Unknown,
             };
@@ -184,7 +182,7 @@ impl Links {
                 self.ask(address, None, &request, deadline, &mut hang_ups).await;
             match reply {
                 // A denial is an answer too. The user may have the permission for the request.
-                Err(Declined::Refused(why)) if Denial::decode(&why).is_some() => Ok(()),
+                Err(Declined::Denied(_)) => Ok(()),
                 other => other.map(drop),
             }
         })
@@ -210,13 +208,12 @@ impl Links {
     ) -> Result<T, Declined> {
         let capped = |timeout: Duration| timeout.min(deadline - self.now());
         let dialled = within(capped(CONNECT_TIMEOUT), self.dial(address)).await;
-        let (node, mut connection) =
-            dialled.map_err(|error| Declined::Refused(error.to_string()))?;
+        let (node, mut connection) = dialled.map_err(|error| without_effect(&error))?;
 
         // After any error of the connection except a denial, the request may have taken effect.
-        let reply = within(capped(MASTER_TIMEOUT), connection.call_in(session, request)).await;
+        let reply = within(capped(MASTER_TIMEOUT), connection.call_master(session, request)).await;
         let reply = reply.map_err(|error| match error.kind() {
-            io::ErrorKind::PermissionDenied => Declined::Refused(error.to_string()),
+            io::ErrorKind::PermissionDenied => without_effect(&error),
             io::ErrorKind::TimedOut => Declined::Unknown,
             _ => {
                 *hang_ups += 1;
@@ -234,11 +231,11 @@ impl Links {
         self.open(address).await
     }
 
-    /// Opens a new connection, and learns about the cluster from the node's greeting.
+    /// Opens a new connection, and learns about the cluster from the node's welcome.
     fn open<'a>(&'a self, address: &'a str) -> Pending<'a, io::Result<(NodeId, Connection)>> {
         Box::pin(async move {
-            let (mut connection, hello, founding) = Connection::open(&self.http, address).await?;
-            if *self.known().cluster.get_or_insert(hello.cluster) != hello.cluster {
+            let (mut connection, welcome, founding) = Connection::open(&self.http, address).await?;
+            if *self.known().cluster.get_or_insert(welcome.cluster) != welcome.cluster {
                 return Err(io::Error::other("it belongs to another cluster"));
             }
             founding.map_or(Ok(()), |other| self.check_founding(other))?;
@@ -249,17 +246,17 @@ impl Links {
             }
             // With the other nodes' addresses, the client outlives the one that it was given. A
             // disk has no list of servers.
-            if !is_disk(hello.node) {
+            if !is_disk(welcome.node) {
                 let reply: StaleReply =
                     connection.call(&Request::StaleQuery(Query::Servers)).await?;
                 if let Ok((Ok(Answer::Servers(servers)), _)) = reply {
                     self.learn(servers);
                 }
             }
-            self.peers().set_up(hello.node, true);
-            lock(&self.masters).connected(&address.into(), hello.leader);
-            self.known().greeted.insert(address.into(), hello.node);
-            Ok((hello.node, connection))
+            self.peers().set_up(welcome.node, true);
+            lock(&self.masters).connected(&address.into(), welcome.leader);
+            self.known().greeted.insert(address.into(), welcome.node);
+            Ok((welcome.node, connection))
         })
     }
 
@@ -395,6 +392,14 @@ impl Links {
         }
         self.peers().locate(&servers);
         self.known().servers.extend(servers);
+    }
+}
+
+/// Converts the error of a connection whose request has changed nothing.
+fn without_effect(error: &io::Error) -> Declined {
+    match error.get_ref() {
+        Some(cause) if cause.is::<Denial>() => Declined::Denied(error.to_string()),
+        _ => Declined::Refused(error.to_string()),
     }
 }
 

@@ -10,7 +10,8 @@ use synod_io::sync::lock;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::wire::{Connection, Declined, Hello, PROTOCOL, Request};
+use crate::wire::connection::frame_with;
+use crate::wire::{Connection, Declined, HELLO, PROTOCOL, Request, Welcome};
 use crate::{Client, File, InodeId, Layout, NodeId, Options, Path, Refusal, Server};
 
 mod packing;
@@ -29,10 +30,12 @@ pub(crate) async fn serve(
         head.push(stream.read_u8().await?);
     }
     let status = "HTTP/1.1 101 Switching Protocols";
-    let head = format!("{status}\r\nconnection: upgrade\r\nupgrade: {PROTOCOL}\r\n\r\n");
+    let head = format!("{status}\r\nconnection: upgrade\r\nupgrade: {PROTOCOL}\r\n");
+    let head = format!("{head}synod-hello: {HELLO}\r\n\r\n");
     stream.write_all(head.as_bytes()).await?;
 
-    let mut next = Some(Connection::frame(&Hello { cluster: 1, node: NODE, leader: None }));
+    let welcome = Welcome { cluster: 1, node: NODE, leader: None };
+    let mut next = Some(frame_with(|out| synod_net::named::encode(&welcome, out)));
     while let Some(bytes) = next {
         stream.write_all(&bytes).await?;
         let mut body = vec![0; stream.read_u32_le().await? as usize];

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use axum::Extension;
 use axum::extract::{self, State};
-use axum::http::header::{CONNECTION, UPGRADE};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -18,14 +17,15 @@ use futures_util::FutureExt;
 use futures_util::future::OptionFuture;
 use hyper::upgrade::Upgraded;
 use synod_fs_client::wire::{
-    Connection, Declined, Hello, IDLE, PROTOCOL, Request, SESSIONS_HEADER, TIMEOUT, Verdict, within,
+    Connection, Declined, HELLO, IDLE, PROTOCOL, Request, TIMEOUT, Verdict, Welcome, within,
 };
 use synod_fs_namespace::chunks::{Fault, Handle, MAX_PIECE_BYTES, Stamp, WriteError};
 use synod_fs_namespace::disks::DiskQuery;
 use synod_fs_namespace::inode::{InodeAnswer, InodeQuery, SessionId};
 use synod_fs_namespace::objects::ObjectQuery;
 use synod_fs_namespace::{Answer, Path, Query};
-use synod_http::{BufferCharge, Buffers, Caller, RequestContext, refuse};
+use synod_http::{BufferCharge, Buffers, Caller, RequestContext, agree_on_upgrade, refuse};
+use synod_net::hello::Version;
 use synod_net::http::founding;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
@@ -98,12 +98,11 @@ async fn reserve(buffers: Option<&Buffers>, bytes: usize) -> Option<BufferCharge
 
 impl Node {
     pub(crate) fn upgrade(self: Arc<Self>, from: Requester, request: extract::Request) -> Response {
-        let headers = [(CONNECTION, "upgrade"), (UPGRADE, PROTOCOL)];
-        if request.headers().get(UPGRADE).is_none_or(|protocol| protocol != PROTOCOL) {
-            let why =
-                format!("this is for clients that speak {PROTOCOL}; WebHDFS is at /webhdfs/v1/");
-            return (headers, refuse(StatusCode::UPGRADE_REQUIRED, why)).into_response();
-        }
+        let users = "clients of the file system; WebHDFS is at /webhdfs/v1/";
+        let (version, headers) = match agree_on_upgrade(request.headers(), PROTOCOL, HELLO, users) {
+            Ok(agreed) => agreed,
+            Err(refusal) => return refusal,
+        };
         let own = (self.store.founding)().map(|id| id.0);
         let mut named = HeaderMap::new();
         founding::write(own, &mut named);
@@ -127,18 +126,19 @@ impl Node {
             let served = tokio::select! {
                 biased;
                 Some(why) = OptionFuture::from(unrestored) => Err(io::Error::other(why)),
-                served = self.serve(upgraded, from, permit, buffers.as_ref()) => served,
+                served = self.serve(upgraded, version, from, permit, buffers.as_ref()) => served,
             };
             if let Err(error) = served {
                 tracing::debug!(%error, "a connection of the file system has ended");
             }
         });
-        (StatusCode::SWITCHING_PROTOCOLS, headers, named, [(SESSIONS_HEADER, "1")]).into_response()
+        (StatusCode::SWITCHING_PROTOCOLS, headers, named).into_response()
     }
 
     async fn serve(
         self: Arc<Self>,
         upgraded: Upgraded,
+        version: Version,
         mut from: Requester,
         permit: OwnedSemaphorePermit,
         buffers: Option<&Buffers>,
@@ -146,10 +146,10 @@ impl Node {
         let mut charge = buffers.map(|buffers| buffers.charge(0));
         let mut permit = Some(permit);
         let stream = synod_net::http::upgraded(upgraded)?;
-        let mut connection = Connection::from(stream);
+        let mut connection = Connection::new(stream, version);
         let mut stopping = self.stopping.subscribe();
-        let hello = Hello { cluster: self.cluster.0, node: self.id, leader: self.leader() };
-        connection.send(&hello).await?;
+        let welcome = Welcome { cluster: self.cluster.0, node: self.id, leader: self.leader() };
+        connection.send_welcome(&welcome).await?;
         // The report of a disk can list far more chunks than any request of a user has elements.
         let is_node = matches!(&from, Requester::Caller(caller) if caller.is_trusted_as_node());
         let mut largest_bytes = 0;
@@ -260,7 +260,7 @@ impl Node {
             }
             (Request::Command(command), Some((master, caller))) => {
                 crate::publishing::audit(caller, &command);
-                to.send(&master.command_in(session, command).await).await
+                to.reply_to_command(master.command_in(session, command).await).await
             }
             // A denial of the first step would leave a line in the audit log for each upload.
             (Request::Query(Query::Inode(InodeQuery::MayStage)), Some((_, caller)))

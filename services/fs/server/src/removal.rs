@@ -7,7 +7,6 @@ use synod_fs_client::wire::Declined;
 use synod_fs_namespace::Command;
 use synod_fs_namespace::disks::{DiskCommand, DiskState};
 use synod_io::task::spawn_blocking;
-use synod_tls::DENIED;
 use tokio::sync::MutexGuard;
 
 use crate::master::Master;
@@ -43,16 +42,15 @@ async fn check(master: &Master, mut disks: BTreeSet<NodeId>) -> Result<(), Decli
 
     // The cached answer to the query `Departure` may be older than another removal.
     let drain = spawn_blocking(move || state.departure(&reports, &disks)).await;
-    let why = match drain.ok().flatten() {
-        Some(drain) if drain.only_copies.chunks == 0 => return Ok(()),
-        // Without this prefix, clients repeat the request until their timeout.
-        Some(_) => format!(
-            "{DENIED}: the removal would drop the last copies of data. `synod fs disks remove` \
-             moves the data first, or gives it up with --accept-data-loss"
-        ),
-        None => {
-            "it is not yet known whether the other chunk servers run and have their copies".into()
-        }
-    };
-    Err(Declined::Refused(why))
+    match drain.ok().flatten() {
+        Some(drain) if drain.only_copies.chunks == 0 => Ok(()),
+        Some(_) => Err(Declined::Denied(
+            "the removal would drop the last copies of data. `synod fs disks remove` moves the data \
+             first, or gives it up with --accept-data-loss"
+                .into(),
+        )),
+        None => Err(Declined::Refused(
+            "it is not yet known whether the other chunk servers run and have their copies".into(),
+        )),
+    }
 }

@@ -25,6 +25,7 @@
 
 mod dispatcher;
 mod duty;
+mod grant;
 mod job;
 mod message;
 mod placement;
@@ -35,7 +36,8 @@ mod view;
 mod worker;
 
 pub use duty::{Duty, DutyInput};
-pub use job::{AttemptLog, Grant, JobId, Paths, Seal, Split, Stage, Submission, Trust};
+pub use grant::{Grant, Trust};
+pub use job::{AttemptLog, JobId, Paths, Seal, Split, Stage, Submission};
 pub use message::{
     Activity, Assignment, Fetch, Orders, Prefetch, Report, Step, StepId, WorkId, WorkerId,
     WorkerInfo,

@@ -12,6 +12,7 @@ use synod_io::{clock, random};
 use synod_mapreduce_client::link::{self, Down, Up};
 use synod_mapreduce_core::cluster::{DutyInput, Jobs, Orders, SILENCE_MS, WorkerId};
 use synod_net::Framed;
+use synod_net::hello::Version;
 use synod_runtime::{DutiesSender, Handle, Oneshot};
 use synod_tls::Stream;
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -104,27 +105,28 @@ impl Front {
         &self,
         run: &Run,
         link: Framed<Stream>,
+        version: Version,
         is_isolating: bool,
     ) -> io::Result<()> {
         let (mut reader, mut writer) = link.split();
         let members = self.group.status().log.members;
         let others = members.iter().map(|member| member.node).filter(|node| *node != self.me);
         let nodes = [self.me].into_iter().chain(others).filter_map(|node| self.address(node));
-        link::send(&mut writer, &Down::Nodes(nodes.collect())).await?;
+        link::send(&mut writer, version, &Down::Nodes { addresses: nodes.collect() }).await?;
 
         let silence = Duration::from_millis(SILENCE_MS);
-        let mut frame = timeout(silence, link::receive(&mut reader)).await??;
+        let mut frame = timeout(silence, link::receive(&mut reader, version)).await??;
         let info = match &frame {
             Up::Report(report) => &report.info,
-            Up::Left(worker) => {
+            Up::Left { worker } => {
                 return run.inputs.send(DutyInput::Left(*worker)).await.map_err(io::Error::other);
             }
         };
         let Some(hold) = run.names.claim(info).await else {
-            link::send(&mut writer, &Down::Duplicate).await?;
+            link::send(&mut writer, version, &Down::Duplicate).await?;
             // Closing a link with unread reports would reset it, and could discard the refusal.
             loop {
-                timeout(silence, link::receive::<Up>(&mut reader)).await??;
+                timeout(silence, link::receive::<Up>(&mut reader, version)).await??;
             }
         };
 
@@ -137,15 +139,15 @@ impl Front {
                     .map_err(|_| io::Error::other("another link has the worker's name"))?;
                 let input = match frame {
                     Up::Report(report) => DutyInput::Report { report, is_isolating },
-                    Up::Left(worker) => DutyInput::Left(worker),
+                    Up::Left { worker } => DutyInput::Left(worker),
                 };
                 run.inputs.send(input).await.map_err(io::Error::other)?;
-                frame = timeout(silence, link::receive(&mut reader)).await??;
+                frame = timeout(silence, link::receive(&mut reader, version)).await??;
             }
         };
         let send = async {
             while let Some(orders) = orders.recv().await {
-                link::send(&mut writer, &Down::Orders(orders)).await?;
+                link::send(&mut writer, version, &Down::Orders(orders)).await?;
             }
             Ok(())
         };

@@ -11,10 +11,6 @@ use synod_runtime::Outcome;
 
 use crate::front::Front;
 
-/// Starts the entry of [`Grant::readable`] with the hash. The released formats have no other place
-/// for it, and no path begins with it.
-const MARK: &str = "owner:";
-
 /// The grant's user, unless that user cannot be removed.
 fn removable_user(grant: &Grant) -> Option<&str> {
     grant.user.as_deref().filter(|name| ![ROOT, NODE].contains(name))
@@ -23,15 +19,15 @@ fn removable_user(grant: &Grant) -> Option<&str> {
 impl Front {
     /// Adds the mark of the grant's user.
     pub(crate) fn mark_owner(&self, mut grant: Grant) -> Grant {
-        let mark = removable_user(&grant).and_then(|user| self.security.get()?.owner_mark(user));
-        grant.readable.extend(mark.map(|mark| format!("{MARK}{mark}")));
+        grant.owner_mark =
+            removable_user(&grant).and_then(|user| self.security.get()?.owner_mark(user));
         grant
     }
 
     /// Whether the grant's user was removed, as far as this node knows. The jobs of earlier releases
     /// have no mark, and belong to a name.
     pub(crate) fn is_owner_removed(&self, grant: &Grant) -> bool {
-        let mark = grant.readable.iter().find_map(|entry| entry.strip_prefix(MARK));
+        let mark = grant.owner_mark.as_deref();
         let known = self.security.get().zip(removable_user(grant));
         known.is_some_and(|(security, user)| security.is_owner_removed(user, mark))
     }

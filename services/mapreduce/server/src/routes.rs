@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, RawQuery, Request, State};
-use axum::http::header::{CONNECTION, CONTENT_TYPE, LOCATION, ORIGIN, UPGRADE};
+use axum::http::header::{CONTENT_TYPE, LOCATION, ORIGIN};
 use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
@@ -24,7 +24,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use synod_fs_client::Path;
-use synod_http::{Caller, Calls, JsonService, Needs, RequestContext, refuse};
+use synod_http::{Caller, Calls, JsonService, Needs, RequestContext, agree_on_upgrade, refuse};
 use synod_io::clock;
 use synod_mapreduce_client::{About, Resume, link};
 use synod_mapreduce_core::cluster::{
@@ -112,7 +112,7 @@ async fn resume(
         // The plan of a submitter with narrow rights must not gain those of an administrator.
         let first = access::grants(&front).await.into_iter().find(|(id, _)| *id == job);
         let (_, first) = first.ok_or_else(|| bad(format!("there is no job {job}")))?;
-        if first.trust() != Trust::Full {
+        if first.trust != Trust::Full {
             if front.is_owner_removed(&first) {
                 return Err(bad(format!("the user of job {job} was removed; submit it again")));
             }
@@ -204,18 +204,15 @@ async fn upgrade(
     Extension(context): Extension<RequestContext>,
     request: Request,
 ) -> Reply {
-    let headers = [(CONNECTION, "upgrade"), (UPGRADE, link::PROTOCOL)];
-    if request.headers().get(UPGRADE).is_none_or(|protocol| protocol != link::PROTOCOL) {
-        let why = format!("this route is for workers that use the protocol {}", link::PROTOCOL);
-        return Err((headers, refuse(StatusCode::UPGRADE_REQUIRED, why)).into_response());
-    }
+    let (version, headers) =
+        agree_on_upgrade(request.headers(), link::PROTOCOL, link::HELLO, "workers")?;
     if !caller.is_trusted_as_node() {
         let why = "a worker sees the data of all jobs, so it needs a node's certificate";
         return Err(caller.deny(why.into()).into_response());
     }
     let Some(is_isolating) = request.headers().get(link::ISOLATES).map(|value| value == "true")
     else {
-        return Err(bad("this worker is older than 0.1.5; upgrade it"));
+        return Err(bad("this worker does not say whether it isolates programs; upgrade it"));
     };
     let run = front.run().ok_or_else(|| to_leader(&front, link::ROUTE))?;
     let Ok(permit) = front.link_permits.clone().try_acquire_owned() else {
@@ -226,7 +223,7 @@ async fn upgrade(
     synod_http::serve_upgraded(request, move |upgraded| async move {
         let Ok(link) = synod_net::http::upgraded(upgraded) else { return };
         tokio::select! {
-            ended = front.serve_link(&run, link, is_isolating) => tracing::debug!(?ended, "a worker's link has ended"),
+            ended = front.serve_link(&run, link, version, is_isolating) => tracing::debug!(?ended, "a worker's link has ended"),
             () = stopping => {}
             _ = named => {}
         }

@@ -236,7 +236,7 @@ impl Worker {
         while self.running.join_next().await.is_some() {}
         self.pool.clone().retire_idle(Duration::ZERO).await;
         self.tasks.shutdown().await;
-        reports.send_replace(Up::Left(self.info().id));
+        reports.send_replace(Up::Left { worker: self.info().id });
         timeout(LEAVE_TIMEOUT, &mut uplink).await.ok();
         uplink.abort();
         // Whatever is left is removed at the next start.

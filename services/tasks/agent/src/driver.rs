@@ -262,9 +262,7 @@ impl Driver {
                 self.link = Some((number, sender));
                 self.step(Input::Connected);
             }
-            LinkEvent::Message(number, _)
-            | LinkEvent::Table(number, _)
-            | LinkEvent::Closed(number)
+            LinkEvent::Message(number, _) | LinkEvent::Closed(number)
                 if Some(number) != current => {}
             LinkEvent::Message(_, Down::Message(message)) => {
                 // The saved routes are not for an agent that may no longer join the cluster.
@@ -277,13 +275,13 @@ impl Driver {
                 }
                 self.step(Input::Master(message));
             }
-            LinkEvent::Message(_, Down::Read(number, read)) => {
+            LinkEvent::Message(_, Down::Read { number, read }) => {
                 self.answer_from_log(number, move |home| logs::read(home, read));
             }
-            LinkEvent::Message(_, Down::Times(number, read, since_ms)) => {
+            LinkEvent::Message(_, Down::Times { number, read, since_ms }) => {
                 self.answer_from_log(number, move |home| logs::read_times(home, read, since_ms));
             }
-            LinkEvent::Message(_, Down::Measure(number)) => {
+            LinkEvent::Message(_, Down::Measure { number }) => {
                 let monitors = self.api.containers.all();
                 let uses =
                     spawn_blocking(move || usage::measure(&monitors).to_string().into_bytes());
@@ -291,7 +289,7 @@ impl Driver {
                     uses.await.map(|bytes| Piece { next: 0, bytes }).map_err(ErrorMessage::new)
                 });
             }
-            LinkEvent::Message(_, Down::Exec(number, container, ticket)) => {
+            LinkEvent::Message(_, Down::Exec { number, container, ticket }) => {
                 let machine = self.machine.clone();
                 self.answer(number, async move {
                     let masters = KnownMasters::load(&machine.placement).masters;
@@ -299,9 +297,8 @@ impl Driver {
                     joined.map(|()| Piece::default()).map_err(ErrorMessage::new)
                 });
             }
-            LinkEvent::Message(_, Down::UnconfirmedRoutes(_)) => {}
-            LinkEvent::Table(number, table) => self.follow_routes(number, table),
-            LinkEvent::Message(_, Down::Masters(_)) => {
+            LinkEvent::Message(number, Down::Routes { table }) => self.follow_routes(number, table),
+            LinkEvent::Message(_, Down::Masters { .. }) => {
                 unreachable!("`receive_frames` handles these")
             }
             LinkEvent::Closed(_) => {
@@ -350,7 +347,7 @@ impl Driver {
         if let Some((_, sender)) =
             self.link.as_ref().filter(|(number, _)| Some(*number) == self.routed_link)
         {
-            sender.try_send(Up::Ports(self.forwarder.states.borrow().clone())).ok();
+            sender.try_send(Up::Ports { states: self.forwarder.states.borrow().clone() }).ok();
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 use std::{fs, io};
 
@@ -10,9 +10,8 @@ use synod_engine::FoundingId;
 use synod_io::file::write_atomically;
 use synod_io::sync::lock;
 use synod_tasks_client::http::Masters;
-use synod_tasks_client::link::{self, AgentFrame, Down, Reader, Up, Writer};
+use synod_tasks_client::link::{self, Down, Reader, Up, Writer};
 use synod_tasks_core::ToAgent;
-use synod_tasks_core::routes::Table;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
@@ -30,7 +29,6 @@ static LATEST_MASTER: Mutex<Option<String>> = Mutex::new(None);
 pub(crate) enum LinkEvent {
     Opened(u64, mpsc::Sender<Up>),
     Message(u64, Down),
-    Table(u64, Arc<Table>),
     Closed(u64),
 }
 
@@ -125,19 +123,18 @@ async fn receive_frames(
     on_admission: impl Fn(),
 ) -> io::Result<()> {
     loop {
-        let event = match reader.receive_frame().await? {
-            AgentFrame::Down(Down::Masters(members)) => {
-                known.follow(members);
+        let message = match reader.receive().await? {
+            Down::Masters { addresses } => {
+                known.follow(addresses);
                 continue;
             }
-            AgentFrame::Down(message) => LinkEvent::Message(number, message),
-            AgentFrame::Table(table) => LinkEvent::Table(number, table),
+            message => message,
         };
         // A master that refuses the agent may be of another founding, and must not bind it.
-        if matches!(event, LinkEvent::Message(_, Down::Message(ToAgent::Registered { .. }))) {
+        if matches!(message, Down::Message(ToAgent::Registered { .. })) {
             on_admission();
         }
-        if events.send(event).await.is_err() {
+        if events.send(LinkEvent::Message(number, message)).await.is_err() {
             return Ok(());
         }
     }

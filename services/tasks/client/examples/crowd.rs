@@ -70,8 +70,8 @@ async fn attend(
     loop {
         match reader.receive().await? {
             Down::Message(ToAgent::Registered { .. }) => break,
-            Down::Masters(_) | Down::UnconfirmedRoutes(_) | Down::Measure(_) => {}
-            Down::Message(_) | Down::Read(..) | Down::Exec(..) | Down::Times(..) => return Ok(()),
+            Down::Masters { .. } | Down::Measure { .. } => {}
+            _ => return Ok(()),
         }
     }
     if REGISTERED.fetch_add(1, Relaxed) + 1 == agents {
@@ -79,7 +79,7 @@ async fn attend(
     }
     let ended: io::Result<()> = async {
         loop {
-            match timeout(Duration::from_millis(PING_MS), reader.receive_frame()).await {
+            match timeout(Duration::from_millis(PING_MS), reader.receive::<Down>()).await {
                 Ok(received) => drop(received?),
                 Err(_) => {
                     writer.push(&Up::Message(ToMaster::Ping { trouble: None }));

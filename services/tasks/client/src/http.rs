@@ -85,8 +85,11 @@ impl Masters {
     /// # Errors
     /// If no node is the master, or none answers.
     pub async fn ask(&mut self, path: &str, ask: Ask<'_>) -> io::Result<Response> {
+        self.send(&ask.request(path)).await
+    }
+
+    pub(crate) async fn send(&mut self, request: &Request) -> io::Result<Response> {
         let client = &Client::new(Connector::current(), Timeouts::new(TIMEOUT, TIMEOUT));
-        let request = &ask.request(path);
         let attempt = |address: String| async move {
             let response = client.send(&address, request).await?;
             match response.status() {

@@ -1,5 +1,10 @@
 //! The link between an agent and the master: a request to a node's HTTP port, upgraded to checksummed frames in both
 //! directions. So an agent listens on no port that another machine can reach.
+//!
+//! Request and response carry a [`HELLO`]. The frequent messages of the master and the agent, and the pieces of logs,
+//! are compact, so a change of them needs a new version. All other messages are [`named`].
+
+mod v0_1_6;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -7,36 +12,33 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::StatusCode;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use synod_codec::{decode, encode, frame};
+use synod_codec::frame::{self, Frame};
+use synod_codec::{decode, encode};
 use synod_io::random;
-use synod_net::Framed;
-use synod_net::http::upgraded;
-use synod_tasks_core::routes::{Claim, Key, Table, Target};
-use synod_tasks_core::{AppName, ContainerId, Text, ToAgent, ToMaster};
+use synod_net::hello::{Hello, Version};
+use synod_net::http::{Request, upgraded};
+use synod_net::{Framed, named};
+use synod_tasks_core::routes::Table;
+use synod_tasks_core::{ContainerId, ToAgent, ToMaster};
 use synod_tls::{PlainAccess, Stream};
 use tokio::io::{ReadHalf, WriteHalf};
 
-use crate::http::{Ask, Masters, body};
+pub use self::v0_1_6::is_older_agent;
+use crate::http::{Masters, body};
 
 /// The path to which agents connect.
 pub const ROUTE: &str = "/tasks/link";
-/// The name of the upgraded protocol. It changes when the messages change.
+/// The name of the upgraded protocol. Its version is in the hello.
 pub const PROTOCOL: &str = "synod-tasks/1";
-/// The query without which a master of 0.1.5 sends no [`Down::Masters`].
-const FOLLOWS_MASTERS: &str = "follows=masters";
-/// The parameter by which an agent announces that it is later than 0.1.5. Only such an agent can
-/// decode [`Down::Times`] and a [`Table`].
-pub const IS_CURRENT: &str = "proxy_protocol";
+pub const HELLO: Hello = Hello { oldest: v0_1_6::VERSION, newest: Version(1) };
 const MAX_FRAME_BYTES: usize = 32 << 20;
-/// The kinds of the frames with routes. All other frames have kind 0.
-const PLAIN_TABLE_KIND: u8 = 1;
-const TABLE_KIND: u8 = 2;
 
-/// A [`Table`] as 0.1.5 encodes it, whose targets lack `proxy_protocol`.
-type PlainTable = BTreeMap<u16, (AppName, Vec<(Text, Option<u16>, Claim, Key)>)>;
+// The kinds of frames. A compact variant has a kind of its own, and serde skips it.
+const NAMED: u8 = 0;
+const MESSAGE: u8 = 1;
+const PIECE: u8 = 2;
 
 /// Each fixed port that an agent knows, with the reason if the agent cannot open it.
 pub type PortStates = BTreeMap<u16, Result<(), String>>;
@@ -44,41 +46,82 @@ pub type PortStates = BTreeMap<u16, Result<(), String>>;
 /// A frame from the agent.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Up {
-    /// A message for the master.
+    #[serde(skip)]
     Message(ToMaster),
     /// The answer to the request with this number.
+    #[serde(skip)]
     Piece(u64, Result<Piece, String>),
-    /// The agent's fixed ports. Sent only on a link that has brought a [`Table`].
-    Ports(PortStates),
+    /// The agent's fixed ports. Sent only on a link that has brought [`Down::Routes`].
+    Ports { states: PortStates },
 }
 
-/// A frame to the agent.
+/// A frame to the agent. The agent answers each one that has a `number` with [`Up::Piece`].
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Down {
-    /// A message from the master.
+    #[serde(skip)]
     Message(ToAgent),
-    /// A numbered request to read a log.
-    Read(u64, Read),
     /// The HTTP addresses of the members, that of the sender last.
-    Masters(Vec<String>),
-    /// Ignored. A master of 0.1.5 that has just started may send an empty one before its first [`Table`].
-    UnconfirmedRoutes(BTreeMap<u16, Vec<(String, u16)>>),
-    /// A numbered request for the measured use of each container, as JSON.
-    Measure(u64),
-    /// A numbered request to join the [session](crate::exec) with this ticket to a container.
-    Exec(u64, ContainerId, u64),
-    /// A numbered request for the [`Stamp`]s of a piece of a log, as JSON. The piece begins with the
-    /// first output at or after both the offset and this time. `next` in the answer is that beginning.
-    Times(u64, Read, u64),
+    Masters { addresses: Vec<String> },
+    /// The routes of all fixed ports.
+    Routes { table: Arc<Table> },
+    /// Asks for a piece of a log.
+    Read { number: u64, read: Read },
+    /// Asks for the measured use of each container, as JSON.
+    Measure { number: u64 },
+    /// Asks the agent to join the [session](crate::exec) with this ticket to a container.
+    Exec { number: u64, container: ContainerId, ticket: u64 },
+    /// Asks for the [`Stamp`]s of a piece of a log, as JSON. The piece begins with the first output at
+    /// or after both the offset and `since_ms`. `next` in the answer is that beginning.
+    Times { number: u64, read: Read, since_ms: u64 },
 }
 
-/// A frame to the agent, of either kind.
-#[derive(Debug)]
-pub enum AgentFrame {
-    /// Any frame but a table.
-    Down(Down),
-    /// The routes of all fixed ports.
-    Table(Arc<Table>),
+/// The frames of one direction: [`Up`] or [`Down`].
+pub trait Direction: Sized {
+    fn write(&self, version: Version, out: &mut Vec<u8>);
+    fn read(version: Version, frame: &Frame) -> io::Result<Self>;
+}
+
+impl Direction for Up {
+    fn write(&self, version: Version, out: &mut Vec<u8>) {
+        match self {
+            _ if version == v0_1_6::VERSION => v0_1_6::write_up(self, out),
+            Self::Message(message) => write_compact(MESSAGE, message, out),
+            Self::Piece(number, piece) => write_compact(PIECE, &(number, piece), out),
+            _ => frame::write(NAMED, 0, out, |out| named::encode(self, out)),
+        }
+    }
+
+    fn read(version: Version, frame: &Frame) -> io::Result<Self> {
+        let compact = match frame.kind {
+            _ if version == v0_1_6::VERSION => return v0_1_6::read_up(frame),
+            MESSAGE => decode(&frame.payload).map(Self::Message),
+            PIECE => decode(&frame.payload).map(|(number, piece)| Self::Piece(number, piece)),
+            _ => return named::decode(&frame.payload).map_err(io::Error::other),
+        };
+        compact.map_err(io::Error::other)
+    }
+}
+
+impl Direction for Down {
+    fn write(&self, version: Version, out: &mut Vec<u8>) {
+        match self {
+            _ if version == v0_1_6::VERSION => v0_1_6::write_down(self, out),
+            Self::Message(message) => write_compact(MESSAGE, message, out),
+            _ => frame::write(NAMED, 0, out, |out| named::encode(self, out)),
+        }
+    }
+
+    fn read(version: Version, frame: &Frame) -> io::Result<Self> {
+        match frame.kind {
+            _ if version == v0_1_6::VERSION => v0_1_6::read_down(frame),
+            MESSAGE => decode(&frame.payload).map(Self::Message).map_err(io::Error::other),
+            _ => named::decode(&frame.payload).map_err(io::Error::other),
+        }
+    }
+}
+
+fn write_compact(kind: u8, value: &impl Serialize, out: &mut Vec<u8>) {
+    frame::write(kind, 0, out, |out| encode(value, out));
 }
 
 /// A request for part of a log.
@@ -111,16 +154,22 @@ pub struct Stamp {
 }
 
 /// The receiving half of a link.
-pub struct Reader(Framed<ReadHalf<Stream>>);
+pub struct Reader {
+    half: Framed<ReadHalf<Stream>>,
+    version: Version,
+}
 
-/// The sending half of a link, with the messages that are not sent yet.
-pub struct Writer(Framed<WriteHalf<Stream>>, Vec<u8>);
+/// The sending half of a link.
+pub struct Writer {
+    half: Framed<WriteHalf<Stream>>,
+    version: Version,
+    unsent: Vec<u8>,
+}
 
-/// The halves of a connection that was upgraded.
-#[must_use]
-pub fn halves(link: Framed<Stream>) -> (Reader, Writer) {
+/// The halves of a connection that was upgraded, with the version that the hellos have agreed on.
+pub fn halves(link: Framed<Stream>, version: Version) -> (Reader, Writer) {
     let (read, write) = link.split();
-    (Reader(read), Writer(write, Vec::new()))
+    (Reader { half: read, version }, Writer { half: write, version, unsent: Vec::new() })
 }
 
 /// Connects to the master. Also returns the id of the master's founding, if it has one.
@@ -128,8 +177,8 @@ pub fn halves(link: Framed<Stream>) -> (Reader, Writer) {
 /// # Errors
 /// If no master is found, or the master does not accept agents.
 pub async fn connect(masters: &mut Masters) -> io::Result<((Reader, Writer), Option<u64>)> {
-    let route = format!("{ROUTE}?{FOLLOWS_MASTERS}&{IS_CURRENT}=1");
-    let answer = masters.ask(&route, Ask::Upgrade(PROTOCOL)).await?;
+    let route = format!("{ROUTE}?{}", v0_1_6::QUERY);
+    let answer = masters.send(&Request::post(&route, "").upgrade(PROTOCOL).hello(HELLO)).await?;
     // When this link ends, the next attempt should try other nodes first.
     masters.forget_leader();
     if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
@@ -138,12 +187,13 @@ pub async fn connect(masters: &mut Masters) -> io::Result<((Reader, Writer), Opt
         let why = body["error"].as_str().map(|why| format!(": {why}")).unwrap_or_default();
         return Err(io::Error::other(format!("a node answers {status} to {ROUTE}{why}")));
     }
+    let version = HELLO.agree(Hello::from_headers(answer.headers())).map_err(io::Error::other)?;
     let founding = synod_net::http::founding::read(answer.headers());
     let link = upgraded(hyper::upgrade::on(answer).await.map_err(io::Error::other)?)?;
 
     // The master can run any program as the agent's user.
     PlainAccess::current().admit_server(link.stream()).map_err(io::Error::other)?;
-    Ok((halves(link), founding))
+    Ok((halves(link, version), founding))
 }
 
 /// The backoff after `failures` consecutive failed or short links. It is random, so that agents do
@@ -158,63 +208,17 @@ impl Reader {
     ///
     /// # Errors
     /// If the link ends, or a frame is invalid.
-    pub async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
-        let frame = self.0.receive(|buffer| frame::read(buffer, MAX_FRAME_BYTES)).await?;
-        decode(&frame.payload).map_err(io::Error::other)
+    pub async fn receive<T: Direction>(&mut self) -> io::Result<T> {
+        let frame = self.half.receive(|buffer| frame::read(buffer, MAX_FRAME_BYTES)).await?;
+        T::read(self.version, &frame)
     }
-
-    /// The next frame from the master.
-    ///
-    /// # Errors
-    /// If the link ends, or a frame is invalid.
-    pub async fn receive_frame(&mut self) -> io::Result<AgentFrame> {
-        let frame = self.0.receive(|buffer| frame::read(buffer, MAX_FRAME_BYTES)).await?;
-        let decoded = match frame.kind {
-            TABLE_KIND => decode(&frame.payload).map(AgentFrame::Table),
-            PLAIN_TABLE_KIND => decode(&frame.payload).map(from_plain).map(AgentFrame::Table),
-            _ => decode(&frame.payload).map(AgentFrame::Down),
-        };
-        decoded.map_err(io::Error::other)
-    }
-}
-
-fn from_plain(table: PlainTable) -> Arc<Table> {
-    let target = |(host, confirm_port, claim, key)| Target {
-        host,
-        confirm_port,
-        claim,
-        key,
-        proxy_protocol: false,
-    };
-    let rows = table.into_iter();
-    let rows = rows.map(|(port, (app, all))| (port, (app, all.into_iter().map(target).collect())));
-    Arc::new(rows.collect())
-}
-
-/// Leaves out the instances that expect a header, because an agent of 0.1.5 would send none.
-fn to_plain(table: &Table) -> PlainTable {
-    let plain = |targets: &[Target]| -> Vec<_> {
-        let usable = targets.iter().filter(|target| !target.proxy_protocol).cloned();
-        usable.map(|target| (target.host, target.confirm_port, target.claim, target.key)).collect()
-    };
-    table.iter().map(|(port, (app, targets))| (*port, (app.clone(), plain(targets)))).collect()
 }
 
 impl Writer {
     /// Adds a message to those that [`flush`](Self::flush) sends. Returns whether there is room for more.
-    pub fn push(&mut self, message: &impl Serialize) -> bool {
-        frame::write(0, 0, &mut self.1, |out| encode(message, out));
-        self.1.len() < 64 << 10
-    }
-
-    /// Adds the routes of all fixed ports, for an agent that is [current](IS_CURRENT) or of 0.1.5.
-    pub fn push_table(&mut self, table: &Table, is_current: bool) {
-        match is_current {
-            true => frame::write(TABLE_KIND, 0, &mut self.1, |out| encode(table, out)),
-            false => {
-                frame::write(PLAIN_TABLE_KIND, 0, &mut self.1, |out| encode(&to_plain(table), out));
-            }
-        }
+    pub fn push(&mut self, message: &impl Direction) -> bool {
+        message.write(self.version, &mut self.unsent);
+        self.unsent.len() < 64 << 10
     }
 
     /// Sends the buffered messages.
@@ -222,20 +226,9 @@ impl Writer {
     /// # Errors
     /// If the link has ended.
     pub async fn flush(&mut self) -> io::Result<()> {
-        self.0.send(&std::mem::take(&mut self.1)).await
+        self.half.send(&std::mem::take(&mut self.unsent)).await
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_agent_of_0_1_5_gets_no_instance_that_expects_a_header() {
-        let plain = Target::unconfirmed("a".into(), 1);
-        let proxied = Target { proxy_protocol: true, ..Target::unconfirmed("b".into(), 2) };
-        let table = |targets| Table::from([(80, ("web".into(), targets))]);
-        let sent = to_plain(&table(vec![plain.clone(), proxied]));
-        assert_eq!(*from_plain(sent), table(vec![plain]));
-    }
-}
+mod tests;

@@ -4,7 +4,9 @@
 use alloc::vec::Vec;
 
 use crate::app::Phase;
-use crate::{AgentId, App, BUILT_IN, Cluster, Report, Restart, Slot, Standing, State, TaskKey};
+use crate::{
+    AgentId, App, AppTaskId, BUILT_IN, Cluster, Report, Restart, Slot, Standing, State, TaskKey,
+};
 
 /// Time after which an unreachable task is replaced, if its app sets none. With the default
 /// [`Policy`](crate::Policy), that is 45 s after its machine has died.
@@ -23,9 +25,8 @@ impl Cluster {
         if &*key.0 != BUILT_IN {
             return None;
         }
-        let mut parts = key.1.split('.');
-        let app = self.registry.apps.get(&parts.next()?.into())?;
-        Some((app, parts.next()?.parse().ok()?))
+        let id = AppTaskId::parse(&key.1)?;
+        Some((self.registry.apps.get(&id.app.into())?, id.instance))
     }
 
     /// The slot of this task, unless the task has ended or was replaced.

@@ -44,6 +44,7 @@ extern crate alloc;
 
 pub mod agent;
 mod app;
+mod app_task_id;
 mod clock;
 mod cluster;
 mod deployment;
@@ -71,6 +72,7 @@ mod versions;
 mod volumes;
 
 pub use app::{App, AppSpec, BUILT_IN, Restart, Slot};
+pub use app_task_id::AppTaskId;
 pub use clock::{MasterClocks, Reading};
 pub use cluster::{AgentView, Cluster, FrameworkView, Offer};
 pub use deployment::{Plan, Rollout, RolloutState, UpdateSettings};

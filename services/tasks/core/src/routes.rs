@@ -14,17 +14,14 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AgentId, AgentInfo, App, AppName, AppSpec, BUILT_IN, Cluster, Registry, Resources, Standing,
-    State, Task, Text,
+    AgentId, AgentInfo, App, AppName, AppSpec, AppTaskId, BUILT_IN, Cluster, Registry, Resources,
+    Standing, State, Task, Text,
 };
 
 /// The attribute with the port at which an agent confirms claims.
 pub const CONFIRM_ATTRIBUTE: &str = "synod.confirm_port";
 /// The attribute with the secret from which an agent derives the keys of its claims.
 pub const SECRET_ATTRIBUTE: &str = "synod.confirm_secret";
-/// Ends the id of a task that expects the header of the PROXY protocol. The mark is on the task
-/// because the registry forgets the definition of an abandoned version while its tasks still serve.
-const PROXY_MARK: &str = "-proxy";
 /// Age from which a confirmation is renewed.
 const RENEW_MS: u64 = 1_000;
 /// Time for which a confirmation is used, from the start of the request. It covers a restart of the agent.
@@ -152,11 +149,6 @@ impl AppSpec {
         // Inside a string of the compact JSON, these quotes would be escaped.
         self.json.contains(r#""proxy_protocol":true"#)
     }
-
-    /// The end of the ids of the tasks.
-    pub(crate) fn task_mark(&self) -> &'static str {
-        if self.has_proxy_protocol() { PROXY_MARK } else { "" }
-    }
 }
 
 impl Task {
@@ -191,7 +183,7 @@ impl Registry {
             confirm_port: agent.info.confirm_port(),
             claim,
             key: Key::Agent(secret),
-            proxy_protocol: task.key.1.ends_with(PROXY_MARK),
+            proxy_protocol: AppTaskId::parse(&task.key.1).is_some_and(|id| id.has_proxy_protocol),
         })
     }
 

@@ -9,14 +9,13 @@ use std::time::Duration;
 use axum::Extension;
 use axum::extract::Request;
 use axum::http::StatusCode;
-use axum::http::header::{CONNECTION, UPGRADE};
 use axum::response::{IntoResponse, Response};
 use synod_error::ErrorMessage;
-use synod_http::{Caller, refuse, serve_upgraded};
+use synod_http::{Caller, agree_on_upgrade, refuse, serve_upgraded};
 use synod_io::random;
 use synod_io::sync::lock;
 use synod_tasks_client::link::{
-    Down, IS_CURRENT, PROTOCOL, Piece, Read, Reader, Up, Writer, halves,
+    Down, HELLO, PROTOCOL, Piece, Read, Reader, Up, Writer, halves, is_older_agent,
 };
 use synod_tasks_core::master::{Input, Output};
 use synod_tasks_core::{AgentId, ContainerId, Link, Replicated, Text, ToAgent, ToMaster};
@@ -24,7 +23,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::pump::{Front, Session};
-use crate::request::{AtMaster, parameter};
+use crate::request::AtMaster;
 use crate::secrets::{bind_agent, joined_agent};
 
 pub(crate) const MAX_LINKS: usize = 20_000;
@@ -34,7 +33,6 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum requests in flight per agent. Further ones wait.
 const MAX_READS: usize = 8;
 const READ_TIMEOUT: Duration = Duration::from_secs(4);
-const TOO_OLD: &str = "the agent is too old for this master; upgrade it to 0.1.5 or later";
 
 type Reply = oneshot::Sender<Result<Piece, ErrorMessage>>;
 
@@ -52,10 +50,10 @@ pub(crate) enum AgentRequest {
 impl AgentRequest {
     fn numbered(self, number: u64) -> Down {
         match self {
-            Self::Read(read) => Down::Read(number, read),
-            Self::Times(read, since_ms) => Down::Times(number, read, since_ms),
-            Self::Measure => Down::Measure(number),
-            Self::Exec(container, ticket) => Down::Exec(number, container, ticket),
+            Self::Read(read) => Down::Read { number, read },
+            Self::Times(read, since_ms) => Down::Times { number, read, since_ms },
+            Self::Measure => Down::Measure { number },
+            Self::Exec(container, ticket) => Down::Exec { number, container, ticket },
         }
     }
 }
@@ -164,15 +162,17 @@ pub(crate) async fn upgrade(
     Extension(caller): Extension<Caller>,
     request: Request,
 ) -> Response {
-    let headers = [(CONNECTION, "upgrade"), (UPGRADE, PROTOCOL)];
-    if request.headers().get(UPGRADE).is_none_or(|protocol| protocol != PROTOCOL) {
-        let why = format!("this route is for agents that use the protocol {PROTOCOL}");
+    let (version, headers) = match agree_on_upgrade(request.headers(), PROTOCOL, HELLO, "agents") {
+        Ok(agreed) => agreed,
+        Err(refusal) => return refusal,
+    };
+    if is_older_agent(version, request.uri()) {
+        let why = "the agent is too old for this master; upgrade it to 0.1.6 or later";
         return (headers, refuse(StatusCode::UPGRADE_REQUIRED, why)).into_response();
     }
     let Ok(permit) = front.links.clone().try_acquire_owned() else {
         return refuse(StatusCode::SERVICE_UNAVAILABLE, "the master has too many agents");
     };
-    let is_current = parameter(request.uri(), IS_CURRENT).is_some();
     // In this route, a joined agent acts as a node. Its own name comes from its connection.
     let holder = match visit.identify(request.headers()).await {
         Ok(caller) => joined_agent(&caller),
@@ -182,13 +182,13 @@ pub(crate) async fn upgrade(
     let named = visit.server().founding_named();
     serve_upgraded(request, move |upgraded| async move {
         let Ok(connection) = synod_net::http::upgraded(upgraded) else { return };
-        let ((reader, writer), mut session) = (halves(connection), front.open(true));
+        let ((reader, writer), mut session) = (halves(connection, version), front.open(true));
         let (link, pending, (sender, reads)) =
             (session.link, PendingReads::default(), mpsc::channel(1));
         let _registration = front.readers.register(link, sender);
         let ended = tokio::select! {
-            ended = receive_frames(&front, link, caller.address(), is_current, holder, reader, &pending) => ended,
-            ended = send_frames(&front, &mut session, is_current, writer, reads, &pending) => ended,
+            ended = receive_frames(&front, link, caller.address(), holder, reader, &pending) => ended,
+            ended = send_frames(&front, &mut session, writer, reads, &pending) => ended,
             () = stopping => Ok(()),
             _ = named => Ok(()),
         };
@@ -202,7 +202,6 @@ async fn receive_frames(
     front: &Arc<Front>,
     link: Link,
     ip: IpAddr,
-    is_current: bool,
     holder: Option<Text>,
     mut reader: Reader,
     pending: &PendingReads,
@@ -222,7 +221,7 @@ async fn receive_frames(
                 front.send(Input::Agent(link, message)).await;
             }
             Up::Piece(number, piece) => pending.answer(number, piece.map_err(ErrorMessage::from)),
-            Up::Ports(states) => front.forwarding.record(link, states, is_current),
+            Up::Ports { states } => front.forwarding.record(link, states),
         }
     }
 }
@@ -233,9 +232,9 @@ async fn check_registration(
     agent: &mut Arc<synod_tasks_core::Registration>,
     holder: Option<&Text>,
 ) -> io::Result<Result<(), &'static str>> {
-    // Every supported agent confirms its ports, and the routes rely on that.
+    // The routes would use the ports of such an agent unconfirmed.
     if agent.info.confirm_port().is_none() {
-        return Ok(Err(TOO_OLD));
+        return Ok(Err("the agent has no confirm_port"));
     }
     let Some(holder) = holder else { return Ok(Ok(())) };
     let registry = front.group.look(Replicated::shared_registry).await;
@@ -246,7 +245,6 @@ async fn check_registration(
 async fn send_frames(
     front: &Front,
     session: &mut Session,
-    is_current: bool,
     mut writer: Writer,
     mut reads: mpsc::Receiver<(AgentRequest, Reply)>,
     pending: &PendingReads,
@@ -266,20 +264,11 @@ async fn send_frames(
                 }
                 _ => return Ok(()),
             },
-            Some((number, read)) = pending.next(&mut reads) => {
-                if matches!(read, AgentRequest::Times(..)) && !is_current {
-                    pending.answer(number, Err("its agent records no times; upgrade it".into()));
-                    writer.flush().await?;
-                    continue;
-                }
-                read.numbered(number)
-            }
-            Ok(()) = masters.changed() => Down::Masters(masters.borrow().clone()),
+            Some((number, read)) = pending.next(&mut reads) => read.numbered(number),
+            Ok(()) = masters.changed() => Down::Masters { addresses: masters.borrow().clone() },
             Ok(()) = routes.changed(), if is_admitted => {
-                let Some(routes) = routes.borrow().clone() else { continue };
-                writer.push_table(&routes, is_current);
-                writer.flush().await?;
-                continue;
+                let Some(table) = routes.borrow().clone() else { continue };
+                Down::Routes { table }
             }
         };
         if !writer.push(&message) || !session.has_more() {

@@ -22,8 +22,8 @@ const MAX_PROBED: usize = 256;
 pub(crate) struct Forwarding {
     /// `None` until this node, as the master, has read the registry. An empty table would close all ports.
     pub(crate) routes: watch::Sender<Option<Arc<Table>>>,
-    /// The latest report on each link, and whether its agent can send the PROXY header.
-    states: Mutex<HashMap<u64, (PortStates, bool)>>,
+    /// The latest report on each link.
+    states: Mutex<HashMap<u64, PortStates>>,
 }
 
 /// The state of an app's port at the connected agents.
@@ -89,8 +89,8 @@ impl Forwarding {
         self.routes.send_if_modified(|sent| std::mem::replace(sent, routes) != *sent);
     }
 
-    pub(crate) fn record(&self, link: Link, states: PortStates, can_send_header: bool) {
-        lock(&self.states).insert(link.0, (states, can_send_header));
+    pub(crate) fn record(&self, link: Link, states: PortStates) {
+        lock(&self.states).insert(link.0, states);
     }
 
     pub(crate) fn forget(&self, link: Link) {
@@ -104,13 +104,8 @@ impl Forwarding {
         for (id, agent) in cluster.agents.iter().filter(|(_, agent)| !agent.is_silent) {
             let Some(link) = agent.link else { continue };
             let info = &cluster.admission(id).info;
-            let reported = states.get(&link.0);
-            let lacks_header = reported.is_some_and(|(_, can_send_header)| !can_send_header);
-            let why = match reported.and_then(|(states, _)| states.get(&port)) {
-                Some(Err(why)) => why.as_str(),
-                Some(Ok(())) if lacks_header && app.spec.has_proxy_protocol() => {
-                    "the agent cannot send the header of proxy_protocol; upgrade it"
-                }
+            let why = match states.get(&link.0).and_then(|states| states.get(&port)) {
+                Some(Err(why)) => why,
                 Some(Ok(())) => continue,
                 None => {
                     report.pending += 1;

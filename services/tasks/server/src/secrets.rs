@@ -20,7 +20,9 @@ use synod_rights::{Kind, Names, ROOT};
 use synod_tasks_client::app_task::{AppTask, Fetched, fetch};
 use synod_tasks_client::http::{Ask, Masters};
 use synod_tasks_client::read::Field;
-use synod_tasks_core::{AppName, AppSpec, Cluster, Registration, Registry, Standing, Text};
+use synod_tasks_core::{
+    AppName, AppSpec, AppTaskId, Cluster, Registration, Registry, Standing, Text,
+};
 use synod_tls::Mode;
 
 use crate::access::{Access, SERVICE};
@@ -117,9 +119,8 @@ pub(crate) fn settings(spec: &AppSpec) -> AppTask {
 /// The settings of a task that has not ended, and the certificate of its agent. They come from the
 /// registry, because an agent's own reports may name any task.
 fn find(cluster: &Cluster, task: &str) -> Option<(AppTask, Option<Text>)> {
-    let mut parts = task.split('.');
-    let app = cluster.registry.apps.get(&parts.next()?.into())?;
-    let instance: u32 = parts.next()?.parse().ok()?;
+    let AppTaskId { app, instance, .. } = AppTaskId::parse(task)?;
+    let app = cluster.registry.apps.get(&app.into())?;
     let mut slots = app.slots.get(&instance).into_iter().chain(app.previous.get(&instance));
     let slot = slots.find(|slot| &*slot.task.key.1 == task && slot.end.is_none())?;
     let holder = cluster.registry.agents.get(&slot.agent)?.info.attributes.get(HOLDER_ATTRIBUTE);

@@ -384,8 +384,8 @@ impl Call {
             return Err(head.into());
         }
 
-        let mut connection = fs::Connection::new(stream);
-        connection.receive::<fs::Hello>().await?;
+        let mut connection = fs::Connection::new(synod_net::Framed::new(stream), fs::HELLO.newest);
+        connection.receive_welcome().await?;
         let request = payloads::files(self.request.trim_start_matches("poll "), &self.target.chunk);
         for _ in 0..self.count {
             connection.send(&request).await?;

@@ -44,7 +44,8 @@ pub(super) fn http(request: &str, token: Option<&str>) -> String {
         synod_fs_client::wire::ROUTE => Some(synod_fs_client::wire::PROTOCOL),
         _ => None,
     };
-    head.extend(upgrade.map(|name| format!("connection: upgrade\r\nupgrade: {name}\r\n")));
+    let headers = |name| format!("connection: upgrade\r\nupgrade: {name}\r\nsynod-hello: 1-1\r\n");
+    head.extend(upgrade.map(headers));
     format!("{head}content-type: application/json\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }
 

@@ -210,11 +210,11 @@ async fn a_task_outlives_the_rejoin_of_its_node() {
 
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
-async fn an_agent_from_before_the_previous_release_is_told_to_upgrade() {
+async fn an_agent_that_cannot_confirm_its_ports_is_refused() {
     let cluster = start(1, "").await;
     let ((mut reader, mut writer), _) =
         connect(&mut Masters::new(cluster.https.clone())).await.unwrap();
-    // Such an agent has no attribute that names the port of its confirmations.
+    // No attribute names the port of its confirmations.
     let info = AgentInfo {
         hostname: "old".into(),
         resources: Default::default(),
@@ -237,6 +237,6 @@ async fn an_agent_from_before_the_previous_release_is_told_to_upgrade() {
             break message;
         }
     };
-    assert!(matches!(answer, ToAgent::Refused(why) if why.contains("upgrade it to 0.1.5")));
+    assert!(matches!(answer, ToAgent::Refused(why) if why.contains("confirm_port")));
     assert_eq!(json(&cluster, "agents").len(), 1);
 }

@@ -93,8 +93,8 @@ async fn greet_any(options: &StorageOptions, found: Provenance) -> Result<Greeti
     let mut is_rejected_by_all = !options.members.is_empty();
     for address in &options.members {
         let why = match within(GREETING_TIMEOUT, greet(address)).await {
-            Ok((hello, own_ip, founding)) => {
-                let cluster = ClusterId(hello.cluster);
+            Ok((welcome, own_ip, founding)) => {
+                let cluster = ClusterId(welcome.cluster);
                 if options.cluster.is_none_or(|expected| expected == cluster) {
                     let greeting = Greeting { cluster, founding, own_ip };
                     if found.conflict(founding).is_none() {
@@ -230,8 +230,8 @@ impl Disk {
         while self.founding.get().is_none() {
             sleep(MAX_RETRY_PAUSE).await;
             let leader = node.client.links().master_address().unwrap_or_default();
-            if let Ok((hello, _, Some(id))) = within(GREETING_TIMEOUT, greet(&leader)).await
-                && hello.cluster == node.cluster.0
+            if let Ok((welcome, _, Some(id))) = within(GREETING_TIMEOUT, greet(&leader)).await
+                && welcome.cluster == node.cluster.0
                 && id.is_upgraded()
             {
                 self.founding.get_or_init(|| id);

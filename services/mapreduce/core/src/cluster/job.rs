@@ -9,7 +9,7 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
 
-use super::FailureView;
+use super::{FailureView, Grant};
 use crate::{Attempt, Counters, End, Fact, Phase, Tally, Task, Tasks};
 
 /// Number of failed attempts that are remembered for the status.
@@ -89,51 +89,6 @@ impl Split {
     pub fn host_id(address: &str) -> NodeId {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         NodeId(synod_codec::hash(host.trim_matches(['[', ']']).as_bytes()) | 1 << 63)
-    }
-}
-
-/// The rights that a job's submitter had, as the node found them.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Grant {
-    /// The submitter's name, if the cluster has users.
-    pub user: Option<String>,
-    /// The prefixes of the paths that the submitter may read. An entry that no path begins with
-    /// holds the job's [`Trust`], because the released formats have no other place for it.
-    pub readable: Vec<String>,
-}
-
-/// The code that a job may run.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub enum Trust {
-    /// Only built-in jobs.
-    BuiltIn,
-    /// Programs too, on workers that isolate them.
-    Isolated,
-    /// Programs on any worker.
-    Full,
-}
-
-/// The entries of [`Grant::readable`] that limit a job's trust, the strictest first.
-const TRUST_MARKS: [(Trust, &str); 2] =
-    [(Trust::BuiltIn, "trust:built-in"), (Trust::Isolated, "trust:isolated")];
-
-impl Grant {
-    /// The rights of a submitter who may read the paths with these prefixes.
-    #[must_use]
-    pub fn new(user: Option<String>, mut readable: Vec<String>, trust: Trust) -> Self {
-        readable.retain(|prefix| prefix.is_empty() || prefix.starts_with('/'));
-        let mark = TRUST_MARKS.iter().find(|(marked, _)| *marked == trust);
-        readable.extend(mark.map(|(_, mark)| mark.to_string()));
-        Self { user, readable }
-    }
-
-    /// The code that the job may run.
-    #[must_use]
-    pub fn trust(&self) -> Trust {
-        let is_marked = |mark: &str| self.readable.iter().any(|entry| entry == mark);
-        let found = TRUST_MARKS.iter().find(|(_, mark)| is_marked(mark));
-        found.map_or(Trust::Full, |(trust, _)| *trust)
     }
 }
 

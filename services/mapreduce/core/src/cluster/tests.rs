@@ -1,4 +1,4 @@
-//! Tests of a job's trust, and of a worker's batches of fetches.
+//! Tests of a worker's batches of fetches.
 
 mod extremes;
 
@@ -18,13 +18,6 @@ fn info(id: u64) -> WorkerInfo {
         address: "a:1".into(),
         node: None,
         slots: 1,
-    }
-}
-
-#[test]
-fn a_prefix_of_the_submitter_cannot_pass_for_a_mark_of_trust() {
-    for trust in [Trust::Full, Trust::Isolated, Trust::BuiltIn] {
-        assert_eq!(Grant::new(None, vec!["trust:built-in".into()], trust).trust(), trust);
     }
 }
 

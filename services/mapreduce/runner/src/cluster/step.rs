@@ -209,7 +209,7 @@ fn log_to(options: &AttemptOptions) -> io::Result<()> {
 
 /// Refuses programs that the submitter may not run on this worker. The leader then tries the others.
 fn check_trust(order: &Order, plan: &Plan) -> Try<()> {
-    let why = match (order.assignment.grant.trust(), &order.confinement.why_not_isolated) {
+    let why = match (order.assignment.grant.trust, &order.confinement.why_not_isolated) {
         _ if !plan.has_programs() => return Ok(()),
         (_, Some(why)) if order.confinement.needs_isolation => format!(
             "the worker cannot isolate programs from its machine's key, because {why}; run `synod \

@@ -4,8 +4,9 @@ use std::io;
 use std::time::Duration;
 
 use synod_io::random;
-use synod_mapreduce_client::link::{self, Down, Up};
+use synod_mapreduce_client::link::{self, Connected, Down, Up};
 use synod_mapreduce_core::cluster::LINK_TIMEOUT_MS;
+use synod_net::hello::Version;
 use synod_net::{Error, Failover, Framed, Outcome};
 use synod_tls::{Connector, PlainAccess, Source, Stream};
 use tokio::sync::{mpsc, watch};
@@ -26,8 +27,8 @@ pub(super) async fn run(
     let mut connector = Connector::current();
     loop {
         let connected = connector.clone().scope(link::connect(&nodes, is_isolating)).await;
-        match connected.and_then(|connected| check_leader(&connected.0).map(|()| connected)) {
-            Ok((link, founding)) => {
+        match connected.and_then(|connected| check_leader(&connected.link).map(|()| connected)) {
+            Ok(Connected { link, version, founding }) => {
                 // The leader of another founding would end this worker's attempts, and discard its
                 // map output. Neither outlives the process, so the id is not stored.
                 if let Some(id) = founding {
@@ -35,7 +36,7 @@ pub(super) async fn run(
                     events.send(Event::Founding(id)).await.ok();
                 }
                 (has_connected, failures) = (true, 0);
-                match serve(link, &mut reports, &events, (&configured, &mut known)).await {
+                match serve(link, version, &mut reports, &events, (&configured, &mut known)).await {
                     Ok(()) => return,
                     Err(error) => tracing::info!(%error, "the worker has lost the leader"),
                 }
@@ -75,6 +76,7 @@ fn check_leader(link: &Framed<Stream>) -> Result<(), Error> {
 /// Serves one link. `known` becomes the addresses that the leader names, and the configured ones.
 async fn serve(
     link: Framed<Stream>,
+    version: Version,
     reports: &mut watch::Receiver<Up>,
     events: &mpsc::Sender<Event>,
     (configured, known): (&[String], &mut Vec<String>),
@@ -82,15 +84,15 @@ async fn serve(
     let (mut reader, mut writer) = link.split();
     let receive = async {
         loop {
-            let frame = timeout(Duration::from_millis(LINK_TIMEOUT_MS), link::receive(&mut reader));
-            let event = match frame.await?? {
+            let frame = link::receive(&mut reader, version);
+            let event = match timeout(Duration::from_millis(LINK_TIMEOUT_MS), frame).await?? {
                 Down::Orders(orders) => Event::Orders(orders),
                 Down::Duplicate => {
                     let why = "another process works under this worker's name; if this is a copy, \
                                give it its own --host or --dir";
                     Event::Refused(Error::new(Outcome::Refused, &known[0], why))
                 }
-                Down::Nodes(nodes) => {
+                Down::Nodes { addresses: nodes } => {
                     let others = configured.iter().filter(|address| !nodes.contains(address));
                     *known = nodes.iter().chain(others).cloned().collect();
                     Event::Connected(known.clone())
@@ -102,8 +104,8 @@ async fn serve(
     let send = async {
         loop {
             let message = reports.borrow_and_update().clone();
-            link::send(&mut writer, &message).await?;
-            if matches!(message, Up::Left(_)) || reports.changed().await.is_err() {
+            link::send(&mut writer, version, &message).await?;
+            if matches!(message, Up::Left { .. }) || reports.changed().await.is_err() {
                 return Ok(());
             }
         }

@@ -12,8 +12,8 @@ use crate::options::Limits;
 use crate::registry::Change;
 use crate::task::RestartPermit;
 use crate::{
-    AgentId, App, AppName, AppOptions, AppSpec, BUILT_IN, Refusal, Resources, Restart, Rules, Slot,
-    State, Status, TaskKey, TaskSpec, Text, ToAgent,
+    AgentId, App, AppName, AppOptions, AppSpec, AppTaskId, BUILT_IN, Refusal, Resources, Restart,
+    Rules, Slot, State, Status, TaskKey, TaskSpec, Text, ToAgent,
 };
 
 /// The instances of each app that need a task now.
@@ -181,8 +181,14 @@ impl<R: Rules> Master<R> {
         let failures =
             before.and_then(|slot| Some(app.failures_after(slot, slot.end.as_ref()?))).unwrap_or(0);
         let previous = app.replaceable(instance).or(app.previous.get(&instance)).cloned();
+        let id = AppTaskId {
+            app: name,
+            instance,
+            launch: registry.launches + 1,
+            has_proxy_protocol: spec.has_proxy_protocol(),
+        };
         let task = TaskSpec {
-            id: format!("{name}.{instance}.{}{}", registry.launches + 1, spec.task_mark()).into(),
+            id: format!("{id}").into(),
             name: (**name).into(),
             agent: agent.clone(),
             resources,
