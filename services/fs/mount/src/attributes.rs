@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -11,11 +10,10 @@ use fuser::{Errno, FileAttr, FileType, INodeNo, TimeOrNow};
 use synod_fs_client::inode::{Kind, Op, SessionId, Stat, Time, Update};
 
 use crate::errno::{Result, errno, is_refusal};
-use crate::files::Handle;
+use crate::handles::Handle;
 use crate::mount::Mount;
 use crate::node::Node;
-use crate::write_back::Destination;
-use crate::writes::Data;
+use crate::writer::{Data, Destination};
 
 const SET_UID: u16 = 0o4000;
 pub(crate) const SET_GID: u16 = 0o2000;
@@ -90,7 +88,7 @@ impl Mount {
             Kind::File | Kind::Directory | Kind::Fifo | Kind::Socket => (stat.status.size, 0),
         };
         let attributes = FileAttr {
-            ino: self.number(node.id),
+            ino: self.nodes.number(node.id),
             size,
             blocks: size.div_ceil(512),
             atime: system_time(stat.accessed),
@@ -115,7 +113,7 @@ impl Mount {
         inode: INodeNo,
         handle: Option<Handle>,
     ) -> Result<Arc<Node>> {
-        let node = self.node(inode)?;
+        let node = self.nodes.get(inode)?;
         let refreshed = self.refresh(&node).await;
         if let Some(handle) = handle {
             self.confirm_locks(&node, handle).await?;
@@ -126,13 +124,21 @@ impl Mount {
         if inode == INodeNo::ROOT && is_gone {
             match self.follow_root().await {
                 Ok(root) => return Ok(root),
-                Err(Errno::ENOENT) if !self.is_rootless.swap(true, Relaxed) => {
-                    tracing::error!("the mounted directory {} has been deleted", self.options.root);
-                }
+                Err(Errno::ENOENT) => self.nodes.log_deleted_root(&self.options.root),
                 Err(_) => {}
             }
         }
         refreshed.map(|()| node)
+    }
+
+    /// Moves the mount to the directory that has taken the path of its deleted root, as after a rollback.
+    async fn follow_root(&self) -> Result<Arc<Node>> {
+        let (path, asked_at) = (&self.options.root, Instant::now());
+        let stat = self.master.client()?.stat(path).await.map_err(errno)?;
+        if stat.kind != Kind::Directory {
+            return Err(Errno::ENOTDIR);
+        }
+        Ok(self.nodes.move_root(path, stat, asked_at))
     }
 
     /// Asks the master for the attributes, unless they are recent.
@@ -141,7 +147,7 @@ impl Mount {
             // A read follows most locks, and needs the same answer. Buffered changes would hide
             // the size in it. Their failure concerns the writers.
             let mut data = node.data.lock().await;
-            self.write_back(node, &mut data, Destination::Any).await.ok();
+            self.writer.write_back(node, &mut data, Destination::Any).await.ok();
             if node.view().is_outdated {
                 return self.fetch_contents(node, &mut data).await.map(drop);
             }
@@ -155,7 +161,7 @@ impl Mount {
             return Ok(());
         }
         let asked_at = Instant::now();
-        match self.client()?.stat(node.id).await.map_err(errno) {
+        match self.master.client()?.stat(node.id).await.map_err(errno) {
             Ok(stat) => node.view().learn(stat, asked_at),
             Err(Errno::ESTALE) if node.view().stat.kind == Kind::Directory => {
                 // The master frees a directory even if a program has it open.
@@ -187,26 +193,28 @@ impl Mount {
         // Buffering keeps the present attributes in use and writes their times, so they must be recent.
         let is_recent = !node.view().time_left(self.options.cache_time).is_zero();
         if data.is_new && is_recent && keeps_owners(&update, &node.view().stat) {
-            self.mark_dirty(node);
+            self.writer.mark_dirty(node);
         }
         if node.view().is_dirty && update.size.is_none() && data.may_bind(held) {
             // Other clients must lose their access now, before they can see the buffered bytes.
             let is_urgent = data.unsent.is_none() && restricts(&update, &node.view().stat);
             if is_urgent {
-                self.perform(held, Op::Update(node.id.into(), update.clone().into())).await?;
+                self.master
+                    .perform(held, Op::Update(node.id.into(), update.clone().into()))
+                    .await?;
             }
-            data.held = data.held.or(self.unless_lost(held)?);
+            self.writer.bind(&mut data, held)?;
             buffer(&mut data, &mut node.view().stat, update);
             return Ok(());
         }
 
-        let written = self.write_back(node, &mut data, Destination::Any).await;
+        let written = self.writer.write_back(node, &mut data, Destination::Any).await;
         // A program may cut off what it could not write. Its handles have the error.
         written.or_else(|errno| if is_refusal(errno) { Ok(()) } else { Err(errno) })?;
         if update.size.is_some() {
             data.drop_caches();
         }
-        let outcome = self.perform(held, Op::Update(node.id.into(), update.into())).await;
+        let outcome = self.master.perform(held, Op::Update(node.id.into(), update.into())).await;
         outcome.map(drop).inspect_err(|_| node.view().invalidate())
     }
 
@@ -215,7 +223,7 @@ impl Mount {
         if !node.view().stat.has_attributes {
             return Ok(BTreeMap::new());
         }
-        self.client()?.attributes(node.id).await.map_err(errno)
+        self.master.client()?.attributes(node.id).await.map_err(errno)
     }
 
     pub(crate) async fn set_extended_attribute(
@@ -227,9 +235,9 @@ impl Mount {
         exists: Option<bool>,
     ) -> Result<()> {
         self.confirm_unopened(node).await?;
-        self.settle(node).await?;
+        self.writer.settle(node).await?;
         let set = Op::SetAttribute { subject: node.id.into(), name, value, exists };
-        match self.perform(held, set).await {
+        match self.master.perform(held, set).await {
             Err(Errno::EFBIG) => Err(Errno::ENOSPC),
             outcome => outcome.map(drop),
         }

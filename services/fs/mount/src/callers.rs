@@ -5,9 +5,9 @@ use std::cell::OnceCell;
 use std::collections::{HashMap, HashSet};
 use std::fs;
 use std::path::Path;
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use fuser::Errno;
 use rustix::fs::{AtFlags, CWD, StatxFlags, makedev, statx};
 use synod_fs_client::InodeId;
 use synod_fs_client::fence::Fence;
@@ -17,8 +17,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::errno::Result;
-use crate::files::Handle;
-use crate::mount::Mount;
+use crate::handles::Handle;
+use crate::session::SessionState;
 
 /// Time for which the facts about a thread are used. Its number may later go to another.
 const VALID: Duration = Duration::from_secs(1);
@@ -37,40 +37,55 @@ struct Thread {
     files: OnceCell<Option<HashSet<Identity>>>,
 }
 
+/// The fence, and the facts that tie a thread to the locks in it.
+///
+/// - A thread whose process has lost a lock is refused, until the process closes the lock's file.
+/// - A thread about which nothing is known counts as the holder of every lock.
+/// - The session is read while the fence is locked, so it is never older than a recorded lock.
 #[derive(Default)]
-pub(crate) struct Callers {
-    pub(crate) fence: Fence,
+pub(crate) struct Callers(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    fence: Fence,
     /// The mount's device number.
-    pub(crate) device: Option<u64>,
+    device: Option<u64>,
     threads: HashMap<u32, Thread>,
     cleared_at: Option<Instant>,
 }
 
-impl Callers {
+impl State {
     fn expire(&mut self) {
         if self.cleared_at.is_none_or(|at| at.elapsed() >= VALID) {
             self.threads.clear();
             self.cleared_at = Some(Instant::now());
         }
     }
-
-    /// The process of a thread, or the thread itself if that is unknown.
-    pub(crate) fn process_of(&mut self, thread: u32) -> u32 {
-        self.expire();
-        let facts = self.threads.entry(thread).or_default();
-        facts.process.get_or_init(|| read_process(thread)).unwrap_or(thread)
-    }
 }
 
-impl Mount {
+impl Callers {
+    pub(crate) fn set_device(&self, device: Option<u64>) {
+        lock(&self.0).device = device;
+    }
+
+    /// The process of a thread, or the thread itself if that is unknown.
+    pub(crate) fn process_of(&self, thread: u32) -> u32 {
+        let mut state = lock(&self.0);
+        state.expire();
+        let facts = state.threads.entry(thread).or_default();
+        facts.process.get_or_init(|| read_process(thread)).unwrap_or(thread)
+    }
+
     /// Admits a change by `thread`. Returns the session of its locks, in which the change must be sent.
-    ///
-    /// # Errors
-    /// `EIO` if these locks are known to be lost.
-    pub(crate) fn admit(&self, thread: u32) -> Result<Option<SessionId>> {
-        let mut callers = lock(&self.callers);
-        callers.expire();
-        let Callers { fence, device, threads, .. } = &mut *callers;
+    /// Fails with `EIO` if these locks are known to be lost.
+    pub(crate) fn admit(
+        &self,
+        session: &impl SessionState,
+        thread: u32,
+    ) -> Result<Option<SessionId>> {
+        let mut state = lock(&self.0);
+        state.expire();
+        let State { fence, device, threads, .. } = &mut *state;
         let Thread { process, files } = threads.entry(thread).or_default();
 
         // A thread about which nothing is known may hold any lock.
@@ -80,37 +95,45 @@ impl Mount {
             let files = files.get_or_init(|| read_files(thread)).as_ref();
             files.zip(*device).is_none_or(|(files, device)| files.contains(&(device, file.0)))
         };
-        self.unless_lost(fence.session_of(self.session.id(), is_caller, has_open))
-    }
-
-    /// Repeats the check of `admit`. A change that has waited since then must not join a buffer that
-    /// belongs to a later session.
-    pub(crate) fn unless_lost(&self, held: Option<SessionId>) -> Result<Option<SessionId>> {
-        if held.is_some_and(|held| self.session.has_lost(held.0)) {
-            return Err(Errno::EIO);
-        }
-        Ok(held)
+        session.unless_lost(fence.session_of(session.id(), is_caller, has_open))
     }
 
     /// Records that `thread` has closed a descriptor of this lock `owner`.
-    pub(crate) fn note_close(&self, thread: u32, file: InodeId, owner: u64) {
-        let Callers { fence, threads, .. } = &mut *lock(&self.callers);
+    pub(crate) fn note_close(
+        &self,
+        session: &impl SessionState,
+        thread: u32,
+        file: InodeId,
+        owner: u64,
+    ) {
+        let State { fence, threads, .. } = &mut *lock(&self.0);
         fence.closed(file, owner);
 
         // Listing a thread's files costs a system call for each, and only those with a `flock` matter.
-        let has_flock = fence.session_of(self.session.id(), |_| false, |id| id == file).is_some();
+        let has_flock = fence.session_of(session.id(), |_| false, |id| id == file).is_some();
         if has_flock {
             threads.remove(&thread);
         }
     }
 
+    /// Records that the last descriptor of an open file is closed.
+    pub(crate) fn note_release(&self, handle: Handle) {
+        lock(&self.0).fence.released(handle.number());
+    }
+
     /// Records a lock that a program has got or freed.
-    pub(crate) fn note_lock(&self, file: InodeId, handle: Handle, set: Lock) {
-        let mut callers = lock(&self.callers);
-        callers.fence.set(file, handle.number(), set, self.session.certain_id());
+    pub(crate) fn note_lock(
+        &self,
+        session: &impl SessionState,
+        file: InodeId,
+        handle: Handle,
+        set: Lock,
+    ) {
+        let mut state = lock(&self.0);
+        state.fence.set(file, handle.number(), set, session.certain_id());
         if set.family == LockFamily::Flock {
             // After `exec 9>file; flock 9`, a shell holds a lock that another process has taken.
-            callers.cleared_at = None;
+            state.cleared_at = None;
         }
     }
 }
@@ -163,4 +186,31 @@ fn is_killed(thread: u32) -> bool {
 /// These files include the program's name, which need not be UTF-8.
 fn read_text(path: &str) -> Option<String> {
     Some(String::from_utf8_lossy(&fs::read(path).ok()?).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use fuser::{Errno, FileHandle};
+    use synod_fs_client::inode::LockMode;
+
+    use super::*;
+
+    #[test]
+    fn a_process_that_has_lost_a_lock_is_refused_until_it_closes_the_file() {
+        let (callers, file) = (Callers::default(), InodeId(7));
+        let [old, new] = [10, 11].map(SessionId);
+        let pid = std::process::id();
+        let (family, mode) = (LockFamily::Posix, LockMode::Exclusive);
+        let held = Lock { session: old, owner: 1, family, mode, first: 0, last: 9, pid };
+        let handle = Handle(FileHandle(2));
+        callers.note_lock(&old, file, handle, held);
+        assert_eq!(callers.admit(&old, pid), Ok(Some(old)));
+
+        callers.note_lock(&new, file, handle, Lock { mode: LockMode::Free, ..held });
+        assert_eq!(callers.admit(&new, pid), Err(Errno::EIO), "unlocking lifts no fence");
+        assert_eq!(callers.admit(&new, 0), Err(Errno::EIO), "an unknown thread may be the holder");
+
+        callers.note_close(&new, pid, file, held.owner);
+        assert_eq!(callers.admit(&new, pid), Ok(None));
+    }
 }

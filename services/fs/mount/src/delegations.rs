@@ -19,8 +19,10 @@ use tokio::sync::{Notify, OwnedMutexGuard};
 use tokio::time::{sleep, timeout};
 
 use crate::errno::{Result, errno};
-use crate::mount::Mount;
+use crate::handles::Handles;
+use crate::master::Master;
 use crate::node::Node;
+use crate::session::SessionState;
 
 /// Time without a request after which a delegation is returned. If the mount dies within this time,
 /// other mounts wait for the end of its session.
@@ -38,6 +40,9 @@ struct Table {
 }
 
 /// The files that this mount has locked. They outlast their nodes, as a delegation outlasts `close`.
+///
+/// - A file has one table, which runs one request at a time.
+/// - A table is dropped only if it is idle, no task has it, and it has neither a lock nor a delegation.
 #[derive(Default)]
 pub(crate) struct Delegations {
     tables: Mutex<HashMap<InodeId, Arc<tokio::sync::Mutex<Table>>>>,
@@ -49,29 +54,35 @@ pub(crate) struct Delegations {
     was_denied: AtomicBool,
 }
 
-impl Mount {
-    fn table(&self, file: InodeId) -> Arc<tokio::sync::Mutex<Table>> {
+impl Delegations {
+    fn table(&self, session: &impl SessionState, file: InodeId) -> Arc<tokio::sync::Mutex<Table>> {
         let new = || {
-            let locks = FileLocks::new(file, self.session.id());
+            let locks = FileLocks::new(file, session.id());
             Arc::new(tokio::sync::Mutex::new(Table { locks, used_at: Instant::now() }))
         };
-        lock(&self.delegations.tables).entry(file).or_insert_with(new).clone()
+        lock(&self.tables).entry(file).or_insert_with(new).clone()
     }
 
     /// Locks or unlocks a range, here or at the master.
-    pub(crate) async fn set_lock(&self, node: &Node, wanted: Lock) -> Result<()> {
-        let mut table = self.table(node.id).lock_owned().await;
+    pub(crate) async fn set_lock(
+        &self,
+        master: &Master,
+        handles: &Handles,
+        node: &Node,
+        wanted: Lock,
+    ) -> Result<()> {
+        let mut table = self.table(master.session(), node.id).lock_owned().await;
         loop {
             table.used_at = Instant::now();
-            let wanted = Lock { session: self.session.id(), ..wanted };
+            let wanted = Lock { session: master.session().id(), ..wanted };
             // The node logs every denial. After one, only a lock that takes the same right asks again.
-            let may_ask =
-                wanted.mode == LockMode::Exclusive || !self.delegations.was_denied.load(Relaxed);
-            let op = match table.locks.set(wanted, self.session.certain_id(), self.next_handle()) {
+            let may_ask = wanted.mode == LockMode::Exclusive || !self.was_denied.load(Relaxed);
+            let alive = master.session().certain_id();
+            let op = match table.locks.set(wanted, alive, handles.next_number()) {
                 Step::Send(Op::Delegate(..)) if !may_ask => Op::Lock(node.id.into(), wanted),
                 Step::Send(op) => op,
                 Step::Done(result) => {
-                    *lock(&self.delegations.used_at) = Some(table.used_at);
+                    *lock(&self.used_at) = Some(table.used_at);
                     // Writers without locks may have changed the file. The master's answer shows that.
                     if result.is_ok() && wanted.mode != LockMode::Free {
                         node.view().outdate();
@@ -80,12 +91,12 @@ impl Mount {
                 }
             };
 
-            let result = self.try_perform(None, op.clone(), None).await?;
+            let result = master.try_perform(None, op.clone(), None).await?;
             if let Op::Delegate(..) = op {
-                *lock(&self.delegations.used_at) = Some(Instant::now());
-                self.delegations.requested.notify_one();
+                *lock(&self.used_at) = Some(Instant::now());
+                self.requested.notify_one();
                 let is_denied = matches!(result, Err(Error::Denied(_)));
-                self.delegations.was_denied.fetch_or(is_denied, Relaxed);
+                self.was_denied.fetch_or(is_denied, Relaxed);
             }
             if let Some(result) = table.locks.answered(&op, result) {
                 return result.map_err(errno);
@@ -94,80 +105,118 @@ impl Mount {
     }
 
     /// The lock of another holder that stands in the way of `wanted`.
-    pub(crate) async fn find_conflict(&self, file: InodeId, wanted: Lock) -> Result<Option<Lock>> {
-        let mut table = self.table(file).lock_owned().await;
-        let wanted = Lock { session: self.session.id(), ..wanted };
+    pub(crate) async fn find_conflict(
+        &self,
+        master: &Master,
+        file: InodeId,
+        wanted: Lock,
+    ) -> Result<Option<Lock>> {
+        let mut table = self.table(master.session(), file).lock_owned().await;
+        let wanted = Lock { session: master.session().id(), ..wanted };
         table.locks.follow(wanted.session);
-        if table.locks.decides(self.session.certain_id()) {
+        if table.locks.decides(master.session().certain_id()) {
             return Ok(wanted.conflict_in(table.locks.held()));
         }
 
         // The master knows this mount's locks only once it has the delegation back.
-        self.give_back(&mut table).await?;
-        self.client()?.conflict(file, wanted).await.map_err(errno)
+        give_back(master, &mut table).await?;
+        master.client()?.conflict(file, wanted).await.map_err(errno)
     }
 
-    async fn give_back(&self, table: &mut Table) -> Result<()> {
-        let Some(op) = table.locks.give_back() else { return Ok(()) };
-        let result = self.try_perform(None, op.clone(), None).await?;
-        table.locks.answered(&op, result).unwrap_or(Ok(())).map_err(errno)
-    }
-
-    pub(crate) async fn return_recalled(self: Arc<Self>) {
-        self.delegations.requested.notified().await;
+    pub(crate) async fn return_recalled(&self, master: &Master) {
+        self.requested.notified().await;
         loop {
             // The questions never stop, since a request without an answer may be granted at any time.
-            let used_at = *lock(&self.delegations.used_at);
+            let used_at = *lock(&self.used_at);
             let is_in_use = used_at.is_some_and(|at| at.elapsed() < IDLE + IDLE_CHECK);
             let pause = if is_in_use { RECALL_CHECK } else { IDLE };
-            timeout(pause, self.delegations.requested.notified()).await.ok();
+            timeout(pause, self.requested.notified()).await.ok();
 
             // After a failure, or for a file that is busy, the next round finds the recall again.
-            let session = self.session.id();
-            let Ok(client) = self.client() else { continue };
+            let session = master.session().id();
+            let Ok(client) = master.client() else { continue };
             let Ok(recalled) = client.recalls(session).await else { continue };
             let mut tables = Vec::new();
             for (file, delegation) in recalled {
-                let Ok(mut table) = self.table(file).try_lock_owned() else { continue };
-                table.locks.follow(self.session.id());
+                let Ok(mut table) = self.table(master.session(), file).try_lock_owned() else {
+                    continue;
+                };
+                table.locks.follow(master.session().id());
                 table.locks.recalled(delegation);
                 tables.push(table);
             }
-            self.give_all_back(tables).await;
+            give_all_back(master, tables).await;
         }
     }
 
-    pub(crate) async fn return_idle(self: Arc<Self>) {
+    pub(crate) async fn return_idle(&self, master: &Master) {
         loop {
             sleep(IDLE_CHECK).await;
-            let mut idle = Vec::new();
-            lock(&self.delegations.tables).retain(|_, shared| {
-                // A task that has the table may be about to lock it.
-                let unused = (Arc::strong_count(shared) == 1).then(|| shared.clone());
-                let table = unused.and_then(|shared| shared.try_lock_owned().ok());
-                let Some(mut table) = table.filter(|table| table.used_at.elapsed() >= IDLE) else {
-                    return true;
-                };
-                table.locks.follow(self.session.id());
-                if table.locks.has_delegation() {
-                    idle.push(table);
-                    return true;
-                }
-                !table.locks.held().is_empty()
-            });
-            self.give_all_back(idle).await;
+            give_all_back(master, self.take_idle(master.session())).await;
         }
     }
 
-    async fn give_all_back(&self, tables: Vec<OwnedMutexGuard<Table>>) {
-        // A delegation that could not be returned is tried again when it is idle, recalled or used.
-        let mut returns = FuturesUnordered::new();
-        for mut table in tables {
-            if returns.len() == PARALLEL_RETURNS {
-                returns.next().await;
+    /// Drops the tables that are no longer needed. Returns the idle ones that have a delegation.
+    fn take_idle(&self, session: &impl SessionState) -> Vec<OwnedMutexGuard<Table>> {
+        let mut idle = Vec::new();
+        lock(&self.tables).retain(|_, shared| {
+            // A task that has the table may be about to lock it.
+            let unused = (Arc::strong_count(shared) == 1).then(|| shared.clone());
+            let table = unused.and_then(|shared| shared.try_lock_owned().ok());
+            let Some(mut table) = table.filter(|table| table.used_at.elapsed() >= IDLE) else {
+                return true;
+            };
+            table.locks.follow(session.id());
+            if table.locks.has_delegation() {
+                idle.push(table);
+                return true;
             }
-            returns.push(async move { self.give_back(&mut table).await.ok() });
+            !table.locks.held().is_empty()
+        });
+        idle
+    }
+}
+
+async fn give_back(master: &Master, table: &mut Table) -> Result<()> {
+    let Some(op) = table.locks.give_back() else { return Ok(()) };
+    let result = master.try_perform(None, op.clone(), None).await?;
+    table.locks.answered(&op, result).unwrap_or(Ok(())).map_err(errno)
+}
+
+async fn give_all_back(master: &Master, tables: Vec<OwnedMutexGuard<Table>>) {
+    // A delegation that could not be returned is tried again when it is idle, recalled or used.
+    let mut returns = FuturesUnordered::new();
+    for mut table in tables {
+        if returns.len() == PARALLEL_RETURNS {
+            returns.next().await;
         }
-        while returns.next().await.is_some() {}
+        returns.push(async move { give_back(master, &mut table).await.ok() });
+    }
+    while returns.next().await.is_some() {}
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_fs_client::inode::{Delegation, SessionId};
+
+    use super::*;
+
+    #[test]
+    fn an_idle_table_stays_while_it_has_a_user_or_a_delegation() {
+        let (delegations, session) = (Delegations::default(), SessionId(1));
+        let [unused, used, delegated] =
+            [1, 2, 3].map(|id| delegations.table(&session, InodeId(id)));
+        for table in [&unused, &used, &delegated] {
+            table.try_lock().unwrap().used_at -= IDLE;
+        }
+        delegated.try_lock().unwrap().locks.recalled(Delegation { session, number: 1 });
+        drop((unused, delegated));
+
+        assert_eq!(delegations.take_idle(&session).len(), 1);
+        assert_eq!(lock(&delegations.tables).len(), 2);
+
+        // A delegation ends with its session.
+        assert!(delegations.take_idle(&SessionId(2)).is_empty());
+        assert_eq!(Vec::from_iter(lock(&delegations.tables).keys()), [&InodeId(2)]);
     }
 }

@@ -9,22 +9,25 @@ use std::time::Duration;
 use bytes::Bytes;
 use fuser::{
     Errno, FileAttr, FileType, FopenFlags, Generation, INodeNo, OpenAccMode, OpenFlags, ReplyAttr,
-    ReplyCreate, ReplyEmpty, ReplyEntry, ReplyLock, ReplyOpen, ReplyWrite, ReplyXattr, Request,
+    ReplyCreate, ReplyEmpty, ReplyEntry, ReplyLock, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr,
+    Request,
 };
 use futures_util::FutureExt;
 use synod_fs_client::inode::{Lock, LockFamily, LockMode};
-use synod_io::sync::lock;
+use synod_fs_client::quotas::Room;
 use tokio::sync::Notify;
 
 use crate::attributes::attribute_name;
-use crate::callers::killed;
 use crate::errno::Result;
-use crate::files::Handle;
+use crate::handles::Handle;
 use crate::locks::END;
 use crate::mount::Mount;
 use crate::node::Node;
 use crate::tree::{Entry, New};
-use crate::writes::Write;
+use crate::writer::Write;
+
+/// The unit in which space is reported.
+const BLOCK_BYTES: u32 = 4_096;
 
 /// The state of a mount, which exists once the cluster has answered.
 pub(crate) type Connected = Arc<OnceLock<Arc<Mount>>>;
@@ -110,7 +113,9 @@ impl Fuse {
     ) {
         let (name, held) = (attribute_name(name), self.mount().admit(request.pid()));
         let set = async move |mount: Arc<Mount>| {
-            mount.set_extended_attribute(&*mount.node(inode)?, held?, name?, value, exists).await
+            mount
+                .set_extended_attribute(&*mount.nodes.get(inode)?, held?, name?, value, exists)
+                .await
         };
         self.answer(request, reply, set, reply_empty);
     }
@@ -126,8 +131,9 @@ impl Fuse {
         let length = bytes.len() as u32;
         // The bytes are borrowed from the kernel's request. They are copied once if the file is free.
         let mut held = node.data.clone().try_lock_owned().ok();
-        let buffered =
-            held.as_mut().and_then(|data| self.mount().try_buffer(&node, data, write, bytes));
+        let buffered = held
+            .as_mut()
+            .and_then(|data| self.mount().writer.try_buffer(&node, data, write, bytes));
         let bytes = if buffered.is_none() { bytes.to_vec() } else { Vec::new() };
         let work = async move |mount: Arc<Mount>| {
             let mut data = match held {
@@ -135,8 +141,8 @@ impl Fuse {
                 None => node.data.clone().lock_owned().await,
             };
             match buffered {
-                Some(write) => mount.drain(&node, &mut data, write?).await,
-                None => mount.write(&node, &mut data, write, &bytes).await,
+                Some(write) => mount.writer.drain(&node, &mut data, write?).await,
+                None => mount.writer.write(&node, &mut data, write, &bytes).await,
             }
         };
         self.answer(request, reply, work, move |reply, result| match result {
@@ -154,7 +160,7 @@ impl Fuse {
         reply: ReplyEmpty,
     ) {
         let entry = self.mount().changed_entry(request.pid(), parent, name);
-        let process = lock(&self.mount().callers).process_of(request.pid());
+        let process = self.mount().callers.process_of(request.pid());
         let remove = async move |mount: Arc<Mount>| mount.remove(entry?, kind, process).await;
         self.answer(request, reply, remove, reply_empty);
     }
@@ -226,17 +232,17 @@ impl Fuse {
             let write_back = async {
                 if handle.is_writable() {
                     // `close` reports a failure.
-                    mount.settle(&node).await.ok();
+                    mount.writer.settle(&node).await.ok();
                 }
             };
             let (reply, ()) = mount.attend(thread, reply, write_back).await;
 
             // This part must not count as abandoned, or it would wait for itself.
             let mut close = pin!(async {
-                mount.await_abandoned(&node).await;
+                mount.requests.await_abandoned(&node).await;
                 mount.close(&node, handle, thread, owner).await
             });
-            match (mount.unless_killed(thread, &mut close).await, reply) {
+            match (mount.requests.unless_killed(thread, &mut close).await, reply) {
                 (Some(result), Some(reply)) => reply_empty(reply, result),
                 (Some(_), None) => {}
                 (None, reply) => {
@@ -249,11 +255,11 @@ impl Fuse {
 
     pub(crate) fn start_release(&self, inode: INodeNo, handle: Handle, reply: ReplyEmpty) {
         // `close` has returned already, so the fence must end before the program's next request.
-        lock(&self.mount().callers).fence.released(handle.number());
-        let node = self.mount().node(inode);
+        self.mount().callers.note_release(handle);
+        let node = self.mount().nodes.get(inode);
         self.run(async move |mount| {
             if let Ok(node) = node {
-                mount.await_abandoned(&node).await;
+                mount.requests.await_abandoned(&node).await;
                 mount.release(&node, handle).await;
             }
             reply.ok();
@@ -276,7 +282,7 @@ impl Fuse {
             _ => return Err(Errno::EINVAL),
         };
         let (first, last) = bytes.into_inner();
-        Ok(Lock { pid, first, last, ..self.mount().session.lock(family, owner, mode) })
+        Ok(Lock { pid, first, last, ..self.mount().master.session().lock(family, owner, mode) })
     }
 
     /// Like `answer`. `work` gets the signal that the kernel has interrupted the request.
@@ -288,11 +294,11 @@ impl Fuse {
         respond: impl FnOnce(R, F::Output) + Send + 'static,
     ) {
         let id = request.request_id().0;
-        let interrupted = lock(&self.mount().waiting).entry(id).or_default().clone();
+        let interrupted = self.mount().requests.begin_wait(id);
         let work = work(self.mount().clone(), interrupted);
         let work = async move |mount: Arc<Mount>| {
             let result = work.await;
-            lock(&mount.waiting).remove(&id);
+            mount.requests.end_wait(id);
             result
         };
         self.answer(request, reply, work, respond);
@@ -308,7 +314,7 @@ impl Fuse {
         reply: ReplyEmpty,
     ) {
         let set = async move |mount: Arc<Mount>, interrupted: Arc<Notify>| {
-            mount.lock(&*mount.node(file)?, handle, wanted?, waits, &interrupted).await
+            mount.lock(&*mount.nodes.get(file)?, handle, wanted?, waits, &interrupted).await
         };
         self.answer_interruptible(request, reply, set, reply_empty);
     }
@@ -322,7 +328,7 @@ impl Fuse {
         reply: ReplyLock,
     ) {
         let test = async move |mount: Arc<Mount>, interrupted: Arc<Notify>| {
-            mount.test_lock(&*mount.node(file)?, handle, wanted?, &interrupted).await
+            mount.test_lock(&*mount.nodes.get(file)?, handle, wanted?, &interrupted).await
         };
         self.answer_interruptible(request, reply, test, |reply, conflict| match conflict {
             Ok(Some(held)) => {
@@ -333,50 +339,6 @@ impl Fuse {
             Ok(None) => reply.locked(0, 0, libc::F_UNLCK, 0),
             Err(errno) => reply.error(errno),
         });
-    }
-}
-
-impl Mount {
-    /// Runs `work` to its end, since it may carry the buffered writes of others. If `thread` is killed
-    /// meanwhile, `reply` is dropped at once, which answers `EIO` and so lets the thread end.
-    pub(crate) async fn attend<R, T>(
-        &self,
-        thread: u32,
-        reply: R,
-        work: impl Future<Output = T>,
-    ) -> (Option<R>, T) {
-        let mut work = pin!(work);
-        if let Some(result) = self.unless_killed(thread, &mut work).await {
-            return (Some(reply), result);
-        }
-
-        // A request may never end, for example if a chunk is lost. It delays others only if it must.
-        let concerns_locks = self.admit(thread) != Ok(None) || !lock(&self.waiting).is_empty();
-        self.abandoned.send_modify(|count| *count += usize::from(concerns_locks));
-        drop(reply);
-        let result = work.await;
-        self.abandoned.send_modify(|count| *count -= usize::from(concerns_locks));
-        (None, result)
-    }
-
-    /// Waits for `work` until `thread` is killed. The requests of a soft mount end with their timeout.
-    async fn unless_killed<T>(&self, thread: u32, work: impl Future<Output = T>) -> Option<T> {
-        tokio::select! {
-            biased;
-            result = work => Some(result),
-            () = killed(thread), if self.options.is_hard => None,
-        }
-    }
-
-    /// Must come before the locks of a closed file are freed. The last request of a killed process
-    /// may rely on them, or be about to take one.
-    async fn await_abandoned(&self, node: &Node) {
-        let was_locked = node.view().locked_in.is_some();
-        if !was_locked && lock(&self.waiting).is_empty() {
-            return;
-        }
-        // The wait fails only without a sender, which is part of the mount.
-        self.abandoned.subscribe().wait_for(|count| *count == 0).await.ok();
     }
 }
 
@@ -412,6 +374,26 @@ pub(crate) fn reply_sized(reply: ReplyXattr, size: u32, value: Result<Vec<u8>>) 
         Ok(value) if size == 0 => reply.size(value.len() as u32),
         Ok(value) if value.len() <= size as usize => reply.data(&value),
         Ok(_) => reply.error(Errno::ERANGE),
+        Err(errno) => reply.error(errno),
+    }
+}
+
+pub(crate) fn reply_space(reply: ReplyStatfs, room: Result<Room>) {
+    match room {
+        Ok(Room { total, available, .. }) => {
+            let [all, free] =
+                [total, available].map(|amount| amount.bytes / u64::from(BLOCK_BYTES));
+            reply.statfs(
+                all,
+                free,
+                free,
+                total.files,
+                available.files,
+                BLOCK_BYTES,
+                255,
+                BLOCK_BYTES,
+            );
+        }
         Err(errno) => reply.error(errno),
     }
 }

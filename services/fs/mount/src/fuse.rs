@@ -15,16 +15,14 @@ use fuser::{
     ReplyWrite, ReplyXattr, Request, RequestId, TimeOrNow, WriteFlags,
 };
 use synod_fs_client::inode::{Kind, LockFamily, Update};
-use synod_io::sync::lock;
 
 use crate::attributes::{attribute_name, time};
-use crate::dispatch::{Fuse, reply_attributes, reply_empty, reply_entry, reply_sized};
-use crate::files::Handle;
+use crate::dispatch::{Fuse, reply_attributes, reply_empty, reply_entry, reply_sized, reply_space};
+use crate::handles::Handle;
 use crate::locks::END;
 use crate::mount::Mount;
-use crate::space::reply_space;
 use crate::tree::New;
-use crate::writes::Write;
+use crate::writer::Write;
 
 impl Filesystem for Fuse {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
@@ -45,8 +43,8 @@ impl Filesystem for Fuse {
     }
 
     fn interrupt(&self, _: &Request, request: RequestId) -> Result<(), Errno> {
-        // Other requests must not fail for a harmless signal. `Mount::attend` ends them for a fatal one.
-        lock(&self.mount().waiting).get(&request.0).inspect(|waiter| waiter.notify_one());
+        // Other requests must not fail for a harmless signal. `Requests::attend` ends them for a fatal one.
+        self.mount().requests.interrupt(request.0);
         Ok(())
     }
 
@@ -59,7 +57,7 @@ impl Filesystem for Fuse {
     }
 
     fn forget(&self, _: &Request, inode: INodeNo, lookups: u64) {
-        self.mount().forget(inode, lookups);
+        self.mount().nodes.forget(inode, lookups);
     }
 
     fn getattr(
@@ -101,7 +99,7 @@ impl Filesystem for Fuse {
         (update.accessed, update.modified) = (accessed.map(time), modified.map(time));
         let held = self.mount().admit(request.pid());
         let set = async move |mount: Arc<Mount>| {
-            let node = mount.node(inode)?;
+            let node = mount.nodes.get(inode)?;
             mount.set_attributes(&node, handle.map(Handle), held?, update, drops_set_id).await?;
             Ok(mount.attributes(&node))
         };
@@ -109,7 +107,7 @@ impl Filesystem for Fuse {
     }
 
     fn readlink(&self, _: &Request, inode: INodeNo, reply: ReplyData) {
-        match self.mount().node(inode).map(|node| node.view().stat.kind.clone()) {
+        match self.mount().nodes.get(inode).map(|node| node.view().stat.kind.clone()) {
             Ok(Kind::Symlink(target)) => reply.data(&target),
             Ok(_) => reply.error(Errno::EINVAL),
             Err(errno) => reply.error(errno),
@@ -203,7 +201,7 @@ impl Filesystem for Fuse {
     ) {
         let entry = self.mount().changed_entry(request.pid(), parent, name);
         let link = async move |mount: Arc<Mount>| {
-            Ok(mount.attributes(&*mount.link(mount.node(inode)?, entry?).await?))
+            Ok(mount.attributes(&*mount.link(mount.nodes.get(inode)?, entry?).await?))
         };
         self.answer(request, reply, link, reply_entry);
     }
@@ -228,7 +226,7 @@ impl Filesystem for Fuse {
     }
 
     fn open(&self, request: &Request, inode: INodeNo, flags: OpenFlags, _: bool, reply: ReplyOpen) {
-        match self.mount().node(inode) {
+        match self.mount().nodes.get(inode) {
             Ok(node) => self.start_open(request.pid(), node, flags, reply),
             Err(errno) => reply.error(errno),
         }
@@ -247,7 +245,7 @@ impl Filesystem for Fuse {
     ) {
         let range = offset..offset.saturating_add(size.into());
         let read = async move |mount: Arc<Mount>| {
-            mount.read(&*mount.node(inode)?, Handle(handle), range).await
+            mount.read(&*mount.nodes.get(inode)?, Handle(handle), range).await
         };
         self.answer(request, reply, read, |reply, parts| match parts {
             Ok(parts) => {
@@ -273,7 +271,7 @@ impl Filesystem for Fuse {
         let is_mapped = write_flags.contains(WriteFlags::FUSE_WRITE_CACHE);
         let held = self.mount().admit(if is_mapped { 0 } else { request.pid() });
         let write = held.map(|held| Write::new(Handle(handle), held, offset, write_flags, flags.0));
-        match (self.mount().node(inode), write) {
+        match (self.mount().nodes.get(inode), write) {
             (Ok(node), Ok(write)) => self.start_write(request, node, write, bytes, reply),
             (Err(errno), _) | (_, Err(errno)) => reply.error(errno),
         }
@@ -287,7 +285,7 @@ impl Filesystem for Fuse {
         owner: LockOwner,
         reply: ReplyEmpty,
     ) {
-        match self.mount().node(inode) {
+        match self.mount().nodes.get(inode) {
             Ok(node) => self.start_close(request.pid(), node, Handle(handle), owner.0, reply),
             Err(errno) => reply.error(errno),
         }
@@ -315,14 +313,16 @@ impl Filesystem for Fuse {
         reply: ReplyEmpty,
     ) {
         let sync = async move |mount: Arc<Mount>| {
-            let node = mount.node(inode)?;
-            mount.sync(&node, &mut *node.data.lock().await, Handle(handle)).await
+            let node = mount.nodes.get(inode)?;
+            mount.writer.sync(&node, &mut *node.data.lock().await, Handle(handle)).await
         };
         self.answer(request, reply, sync, reply_empty);
     }
 
     fn opendir(&self, _: &Request, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
-        reply.opened(FileHandle(self.mount().open_directory()), FopenFlags::empty());
+        let handle = self.mount().handles.next_number();
+        self.mount().listings.open(handle);
+        reply.opened(FileHandle(handle), FopenFlags::empty());
     }
 
     fn readdir(
@@ -373,16 +373,21 @@ impl Filesystem for Fuse {
         _: OpenFlags,
         reply: ReplyEmpty,
     ) {
-        lock(&self.mount().listings).remove(&handle.0);
+        self.mount().listings.close(handle.0);
         reply.ok();
     }
 
     fn fsyncdir(&self, request: &Request, _: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        self.answer(request, reply, async |mount| mount.send_unsent().await, reply_empty);
+        self.answer(request, reply, async |mount| mount.writer.send_unsent().await, reply_empty);
     }
 
     fn statfs(&self, request: &Request, inode: INodeNo, reply: ReplyStatfs) {
-        self.answer(request, reply, async move |mount| mount.space(inode).await, reply_space);
+        self.answer(
+            request,
+            reply,
+            async move |mount| mount.writer.room_for_statfs(inode).await,
+            reply_space,
+        );
     }
 
     fn setxattr(
@@ -425,7 +430,7 @@ impl Filesystem for Fuse {
         let name = attribute_name(name);
         let get = async move |mount: Arc<Mount>| {
             let name = name?;
-            let mut all = mount.extended_attributes(&*mount.node(inode)?).await?;
+            let mut all = mount.extended_attributes(&*mount.nodes.get(inode)?).await?;
             all.remove(&name).map(Vec::from).ok_or(Errno::ENODATA)
         };
         self.answer(request, reply, get, move |reply, value| reply_sized(reply, size, value));
@@ -437,7 +442,7 @@ impl Filesystem for Fuse {
             name.starts_with("user.") || is_root && name.starts_with("trusted.")
         };
         let list = async move |mount: Arc<Mount>| {
-            let names = mount.extended_attributes(&*mount.node(inode)?).await?.into_keys();
+            let names = mount.extended_attributes(&*mount.nodes.get(inode)?).await?.into_keys();
             Ok(names.filter(is_shown).flat_map(|name| (name + "\0").into_bytes()).collect())
         };
         self.answer(request, reply, list, move |reply, names| reply_sized(reply, size, names));

@@ -15,20 +15,29 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `mounted`, `queue` | mounting, background tasks and unmounting; requests before the root is open |
+//! | `mounted`, `queue` | mounting and unmounting; requests before the root is open |
 //! | `fuse`, `dispatch` | the table of the kernel's requests; running and answering them |
-//! | `mount`, `node` | the shared state; an inode that the kernel knows |
-//! | `callers` | the thread behind a request: its locks, and whether it is being killed |
-//! | `tree`, `encoding`, `reserved`, `listing` | names; those that are not UTF-8; reserved directories; open directories |
-//! | `attributes`, `owners`, `errno` | attributes, and conversions for the kernel |
-//! | `files`, `lookups`, `contents` | opening and reading; one question for each `open`; reading ahead |
-//! | `writes`, `extents`, `space` | buffering, while there is room |
-//! | `write_back`, `upload`, `appends` | sending the buffers |
-//! | `locks`, `delegations`, `sqlite` | `fcntl` and `flock`; deciding on them here; databases that only one mount may use |
+//! | `mount` | composes the parts below, and runs their background work |
+//! | `tree`, `listing`, `attributes`, `files` | the calls on names, open directories, attributes and open files |
+//! | `locks`, `sqlite` | `fcntl` and `flock`; databases that only one mount may use |
+//! | `encoding`, `owners`, `errno` | conversions of names that are not UTF-8, of users, and of errors |
+//!
+//! Each part has private fields, and states its invariants.
+//!
+//! | part | state |
+//! |---|---|
+//! | `master`, `session` | the session, and the clients that are bound to it |
+//! | `nodes`, `node`, `contents` | the inodes that the kernel knows; one of them; its bytes that are read ahead |
+//! | `handles` | the open files |
+//! | `reservation` | the reserved directories, and the files in them that the master does not have yet |
+//! | `writer` | the buffered changes |
+//! | `lookups` | the answers that save `open` a question |
+//! | `delegations` | the locks on which this mount decides |
+//! | `callers` | the fence, and the thread behind a request |
+//! | `requests` | the requests that wait for a lock, or whose callers were killed |
 
 #![cfg(target_os = "linux")]
 
-mod appends;
 mod attributes;
 mod callers;
 mod contents;
@@ -36,23 +45,24 @@ mod delegations;
 mod dispatch;
 mod encoding;
 mod errno;
-mod extents;
 mod files;
 mod fuse;
+mod handles;
 mod listing;
 mod locks;
 mod lookups;
+mod master;
 mod mount;
 mod mounted;
 mod node;
+mod nodes;
 mod owners;
 mod queue;
-mod reserved;
-mod space;
+mod requests;
+mod reservation;
+mod session;
 mod sqlite;
 mod tree;
-mod upload;
-mod write_back;
-mod writes;
+mod writer;
 
 pub use mounted::{MountError, Mounted, Options};

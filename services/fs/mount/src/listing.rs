@@ -1,6 +1,7 @@
 //! An open directory. Its entries are fetched page by page, and kept so that offsets stay valid.
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use fuser::{Errno, FileType, Generation, INodeNo, ReplyDirectory, ReplyDirectoryPlus};
@@ -44,13 +45,26 @@ impl Listing {
     }
 }
 
-impl Mount {
-    pub(crate) fn open_directory(&self) -> u64 {
-        let handle = self.next_handle();
-        lock(&self.listings).insert(handle, Arc::default());
-        handle
+/// The open directories, by handle. Each listing is used by one request at a time.
+#[derive(Default)]
+pub(crate) struct Listings(Mutex<HashMap<u64, Arc<tokio::sync::Mutex<Listing>>>>);
+
+impl Listings {
+    pub(crate) fn open(&self, handle: u64) {
+        lock(&self.0).insert(handle, Arc::default());
     }
 
+    pub(crate) fn close(&self, handle: u64) {
+        lock(&self.0).remove(&handle);
+    }
+
+    async fn lock(&self, handle: u64) -> Result<OwnedMutexGuard<Listing>> {
+        let listing = lock(&self.0).get(&handle).cloned().ok_or(Errno::EBADF)?;
+        Ok(listing.lock_owned().await)
+    }
+}
+
+impl Mount {
     /// Like [`Listing::list`]. The kernel also caches each entry, so that `ls -l` needs no lookups.
     pub(crate) async fn list_with_attributes(
         &self,
@@ -59,7 +73,7 @@ impl Mount {
         offset: usize,
         reply: &mut ReplyDirectoryPlus,
     ) -> Result<()> {
-        let (own, _) = self.attributes(&*self.node(directory)?);
+        let (own, _) = self.attributes(&*self.nodes.get(directory)?);
         for (index, (number, kind, name)) in listing.entries.iter().enumerate().skip(offset) {
             let next = index as u64 + 1;
             if index < DOTS {
@@ -75,8 +89,10 @@ impl Mount {
             let asked_at = Instant::now();
             let (stat, asked_at) = match listing.stat(index) {
                 Some(known) => known,
-                None => match async { self.client()?.stat(self.id(*number)).await.map_err(errno) }
-                    .await
+                None => match async {
+                    self.master.client()?.stat(self.nodes.id(*number)).await.map_err(errno)
+                }
+                .await
                 {
                     Ok(stat) => (stat, asked_at),
                     Err(_) => continue,
@@ -85,7 +101,7 @@ impl Mount {
             // One name of a file can be confirmed later, so the others are not cached.
             let is_cached =
                 *kind == FileType::Directory || *kind == FileType::RegularFile && stat.links == 1;
-            let node = self.remember(stat, asked_at);
+            let node = self.nodes.remember(stat, asked_at);
             let (attributes, time) = self.attributes(&node);
             let name_time = if is_cached {
                 self.options.cache_time.saturating_sub(asked_at.elapsed())
@@ -101,12 +117,12 @@ impl Mount {
                 &attributes,
                 Generation(0),
             ) {
-                self.forget(*number, 1);
+                self.nodes.forget(*number, 1);
                 break;
             }
             if is_cached && *kind == FileType::RegularFile {
-                node.note_name(self.id(directory), name);
-                node.view().listed_as = Some(Name::In(self.id(directory), name.clone()));
+                node.note_name(self.nodes.id(directory), name);
+                node.view().listed_as = Some(Name::In(self.nodes.id(directory), name.clone()));
             }
         }
         Ok(())
@@ -119,19 +135,18 @@ impl Mount {
         handle: u64,
         offset: usize,
     ) -> Result<OwnedMutexGuard<Listing>> {
-        let listing = lock(&self.listings).get(&handle).cloned().ok_or(Errno::EBADF)?;
-        let mut listing = listing.lock_owned().await;
+        let mut listing = self.listings.lock(handle).await?;
         if offset == 0 {
             *listing = Listing::default();
-            self.send_unsent().await?;
+            self.writer.send_unsent().await?;
         }
         while offset >= listing.entries.len() && !listing.is_complete {
             let (after, asked_at) =
                 (listing.entries.last().map_or("", |(_, _, name)| name), Instant::now());
-            let page = self.client()?.entries_after(self.id(directory), after).await;
+            let page = self.master.client()?.entries_after(self.nodes.id(directory), after).await;
             let (parent, page) = page.map_err(errno)?;
             if listing.entries.is_empty() {
-                let dots = [(directory, "."), (self.number(parent), "..")];
+                let dots = [(directory, "."), (self.nodes.number(parent), "..")];
                 listing
                     .entries
                     .extend(dots.map(|(id, name)| (id, FileType::Directory, name.into())));
@@ -140,11 +155,32 @@ impl Mount {
             listing.is_complete = page.len() < PAGE;
             let mut stats = Vec::with_capacity(page.len());
             for (name, stat) in page {
-                listing.entries.push((self.number(stat.status.id), file_type(&stat.kind), name));
+                listing.entries.push((
+                    self.nodes.number(stat.status.id),
+                    file_type(&stat.kind),
+                    name,
+                ));
                 stats.push(stat);
             }
             listing.last_page = Some((stats, asked_at));
         }
         Ok(listing)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn a_listing_has_one_user_at_a_time_until_it_is_closed() {
+        let listings = Listings::default();
+        listings.open(1);
+        let first = listings.lock(1).now_or_never().unwrap();
+        assert!(first.is_ok() && listings.lock(1).now_or_never().is_none());
+        listings.close(1);
+        assert_eq!(listings.lock(1).now_or_never().unwrap().err(), Some(Errno::EBADF));
     }
 }

@@ -15,12 +15,11 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use crate::errno::{Result, errno};
-use crate::files::Handle;
+use crate::handles::Handle;
 use crate::mount::Mount;
 use crate::node::Node;
 use crate::sqlite::CLAIM_OWNER;
-use crate::write_back::Destination;
-use crate::writes::Data;
+use crate::writer::{Data, Destination};
 
 /// The first and the longest pause of a waiter between two questions to the master.
 const MIN_PAUSE: Duration = Duration::from_millis(1);
@@ -117,9 +116,9 @@ impl Mount {
         lock: Lock,
         interrupted: &Notify,
     ) -> Result<Option<Lock>> {
-        self.send_unsent().await?;
+        self.writer.send_unsent().await?;
         loop {
-            match self.find_conflict(node.id, lock).await? {
+            match self.delegations.find_conflict(&self.master, node.id, lock).await? {
                 // Any answer may be wrong until that mount returns, or its session ends.
                 Some(held) if held.session == SILENT_DELEGATE => {
                     wait(MAX_PAUSE, interrupted).await?;
@@ -132,7 +131,7 @@ impl Mount {
     /// Whether the session has ended, or is in doubt, since the file was first locked.
     pub(crate) fn may_have_lost_locks(&self, node: &Node) -> bool {
         let locked_in = node.view().locked_in;
-        locked_in.is_some() && locked_in != self.session.incarnation()
+        locked_in.is_some() && locked_in != self.master.session().incarnation()
     }
 
     /// Fails unless the locks of `handle` have held until now. Must follow each fetch for a reader,
@@ -142,29 +141,29 @@ impl Mount {
             return Ok(());
         }
         let mut data = node.data.lock().await;
-        self.check_session(node, &mut data).await?;
+        self.writer.check_session(node, &mut data).await?;
         data.check_locks(handle)
     }
 
     pub(crate) async fn try_lock(&self, node: &Node, handle: Handle, lock: Lock) -> Result<()> {
         let mut data = node.data.lock().await;
-        self.write_back(node, &mut data, Destination::Any).await.ok();
+        self.writer.write_back(node, &mut data, Destination::Any).await.ok();
         let holder = (lock.family, lock.owner);
         if lock.mode == LockMode::Free {
             if data.locks.holders.contains_key(&holder) {
                 self.unlock(node, &mut data, lock).await?;
             }
-            self.note_lock(node.id, handle, lock);
+            self.callers.note_lock(self.master.session(), node.id, handle, lock);
             return Ok(());
         }
         data.check_locks(handle)?;
-        self.client()?;
-        let incarnation = self.session.confirm().await.map_err(errno)?;
+        self.master.client()?;
+        let incarnation = self.master.session().confirm().await.map_err(errno)?;
         if data.locks.is_empty() {
             data.locks.incarnation = incarnation;
         }
         node.view().locked_in.get_or_insert(incarnation);
-        let outcome = self.set_lock(node, lock).await;
+        let outcome = self.delegations.set_lock(&self.master, &self.handles, node, lock).await;
         // A request without an answer may have taken the lock too.
         if matches!(outcome, Ok(()) | Err(Errno::EIO)) {
             data.locks.holders.insert(holder, handle);
@@ -173,16 +172,21 @@ impl Mount {
         if lock.owner == CLAIM_OWNER {
             data.locks.claim = Some(lock.mode);
         } else {
-            self.note_lock(node.id, handle, Lock { session: SessionId(incarnation), ..lock });
+            self.callers.note_lock(
+                self.master.session(),
+                node.id,
+                handle,
+                Lock { session: SessionId(incarnation), ..lock },
+            );
         }
         data.drop_caches();
         drop(data);
-        self.invalidate_pages(node.id).await;
+        self.nodes.invalidate_pages(node.id).await;
         Ok(())
     }
 
     async fn unlock(&self, node: &Node, data: &mut Data, lock: Lock) -> Result<()> {
-        self.set_lock(node, lock).await?;
+        self.delegations.set_lock(&self.master, &self.handles, node, lock).await?;
         if lock.first == 0 && lock.last >= END {
             data.locks.holders.remove(&(lock.family, lock.owner));
         }
@@ -197,11 +201,11 @@ impl Mount {
         let holders: Vec<_> =
             data.locks.holders.iter().filter(ends).map(|(holder, _)| *holder).collect();
         for (family, owner) in holders {
-            self.write_back(node, data, Destination::Any).await.ok();
-            let free = self.session.lock(family, owner, LockMode::Free);
+            self.writer.write_back(node, data, Destination::Any).await.ok();
+            let free = self.master.session().lock(family, owner, LockMode::Free);
             if !data.locks.is_empty() && self.unlock(node, data, free).await.is_err() {
                 // No program is left to try again, and the lock must not stay for good.
-                self.session.abandon();
+                self.master.session().abandon();
                 data.locks.holders.remove(&(family, owner));
             }
         }

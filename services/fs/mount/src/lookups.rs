@@ -4,6 +4,8 @@
 //! to that lookup has all writes that were closed before the call began.
 
 use std::collections::VecDeque;
+use std::sync::Mutex;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
@@ -12,7 +14,7 @@ use synod_fs_client::{Error, InodeId};
 use synod_io::sync::lock;
 
 use crate::errno::{Result, errno};
-use crate::mount::Mount;
+use crate::master::Master;
 
 /// Maximum number of answers that are kept. Each can have 64 KiB of contents.
 const MAX_ANSWERS: usize = 64;
@@ -30,13 +32,27 @@ pub(crate) struct LookedUp {
     answered_at: Instant,
 }
 
-pub(crate) type Lookups = VecDeque<LookedUp>;
+/// The recent answers to lookups of files.
+///
+/// A thread has at most one answer, that of its last lookup. An answer is used at most once, by that
+/// thread, and only while it is fresh.
+#[derive(Default)]
+pub(crate) struct Lookups {
+    answers: Mutex<VecDeque<LookedUp>>,
+    /// Whether the user has looked up a name that it may not read.
+    is_write_only: AtomicBool,
+}
 
-impl Mount {
+impl Lookups {
     /// Asks for the inode that has this name. `thread` may go on to open it, and is 0 if unknown.
-    pub(crate) async fn look_up(&self, name: Name, thread: u32) -> Result<Option<Stat>> {
-        let client = self.client()?;
-        lock(&self.lookups).retain(|earlier| earlier.thread != thread);
+    pub(crate) async fn look_up(
+        &self,
+        master: &Master,
+        name: Name,
+        thread: u32,
+    ) -> Result<Option<Stat>> {
+        let client = master.client()?;
+        lock(&self.answers).retain(|earlier| earlier.thread != thread);
         if thread == 0 || self.is_write_only.load(Relaxed) {
             return client.lookup(name).await.map_err(errno);
         }
@@ -56,21 +72,49 @@ impl Mount {
 
         let stat = opened.stat.clone();
         if stat.kind == Kind::File {
-            let mut lookups = lock(&self.lookups);
-            lookups.truncate(MAX_ANSWERS - 1);
-            lookups.push_front(LookedUp { thread, opened, asked_at, answered_at: Instant::now() });
+            self.keep(LookedUp { thread, opened, asked_at, answered_at: Instant::now() });
         }
         Ok(Some(stat))
     }
 
+    fn keep(&self, answer: LookedUp) {
+        let mut answers = lock(&self.answers);
+        answers.truncate(MAX_ANSWERS - 1);
+        answers.push_front(answer);
+    }
+
     /// The answer that `thread` has just got about `file`.
-    pub(crate) fn take_lookup(&self, file: InodeId, thread: u32) -> Option<LookedUp> {
-        let mut lookups = lock(&self.lookups);
-        let index = lookups.iter().position(|last| last.thread == thread)?;
-        lookups.remove(index).filter(|last| {
+    pub(crate) fn take(&self, file: InodeId, thread: u32) -> Option<LookedUp> {
+        let mut answers = lock(&self.answers);
+        let index = answers.iter().position(|last| last.thread == thread)?;
+        answers.remove(index).filter(|last| {
             last.opened.stat.status.id == file
                 && last.answered_at.elapsed() < SAME_CALL
                 && last.asked_at.elapsed() < MAX_AGE
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::tests::stat;
+
+    #[test]
+    fn an_answer_serves_one_open_of_its_own_thread_and_file_while_it_is_fresh() {
+        let lookups = Lookups::default();
+        let keep = |thread, at| {
+            let opened = Opened { stat: stat(7), chunks: [].into(), contents: None };
+            lookups.keep(LookedUp { thread, opened, asked_at: at, answered_at: at });
+        };
+        // A time in the future stays fresh on a machine that stalls.
+        let fresh = Instant::now() + Duration::from_hours(1);
+        keep(1, fresh);
+        keep(2, fresh);
+        keep(3, Instant::now() - SAME_CALL);
+
+        let opens = [(7, 4), (7, 1), (7, 1), (8, 2), (7, 3)];
+        let used = opens.map(|(file, thread)| lookups.take(InodeId(file), thread).is_some());
+        assert_eq!(used, [false, true, false, false, false]);
     }
 }

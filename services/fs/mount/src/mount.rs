@@ -1,238 +1,121 @@
-//! The state that all requests of a mount share.
+//! Composes the parts of a mount.
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
-use std::time::Instant;
+use std::sync::Arc;
+use std::time::Duration;
 
-use fuser::{Errno, INodeNo, Notifier};
-use synod_fs_client::inode::{Kind, Op, Outcome, SessionId, Stat};
-use synod_fs_client::staging::StagedContents;
-use synod_fs_client::{Client, InodeId, Session};
-use synod_io::sync::lock;
-use tokio::sync::{Notify, Semaphore, watch};
+use synod_fs_client::Session;
+use synod_fs_client::inode::SessionId;
+use tokio::sync::Semaphore;
 
 use crate::Options;
 use crate::callers::Callers;
 use crate::delegations::Delegations;
-use crate::errno::{Result, errno};
-use crate::listing::Listing;
+use crate::errno::Result;
+use crate::handles::Handles;
+use crate::listing::Listings;
 use crate::lookups::Lookups;
-use crate::node::Node;
+use crate::master::Master;
+use crate::nodes::Nodes;
 use crate::owners::Owners;
-use crate::reserved::Reserved;
-use crate::space::Allowance;
+use crate::requests::Requests;
+use crate::reservation::Reservation;
+use crate::writer::Writer;
 
 /// Maximum number of blocks of 1 MiB that are read ahead. Further reads fetch only their own bytes.
 const MAX_BLOCKS: usize = 256;
-/// Maximum number of files that are written in the background. Further writers wait for the cluster.
-const MAX_UPLOADS: usize = 16;
 
-/// The number of handles of each open file.
-pub(crate) type OpenFiles = Arc<Mutex<HashMap<InodeId, u32>>>;
-
+/// The parts that all requests share. Its methods are the file system's calls. No part refers to it.
 pub(crate) struct Mount {
-    client: Client,
-    pub(crate) session: Session,
     pub(crate) options: Options,
-    /// The number of the mounted directory. It changes when another takes the place of a deleted one.
-    root: AtomicU64,
-    /// Whether the deletion of the mounted directory has been logged.
-    pub(crate) is_rootless: AtomicBool,
-    /// Whether the user has the right to reserve directories.
-    pub(crate) may_reserve: bool,
-    /// Whether the user has looked up a name that it may not read.
-    pub(crate) is_write_only: AtomicBool,
-    pub(crate) lookups: Mutex<Lookups>,
+    pub(crate) master: Arc<Master>,
+    pub(crate) nodes: Arc<Nodes>,
+    pub(crate) handles: Arc<Handles>,
+    pub(crate) reservation: Arc<Reservation>,
+    pub(crate) writer: Writer,
+    pub(crate) lookups: Lookups,
+    pub(crate) listings: Listings,
     pub(crate) delegations: Delegations,
-    pub(crate) allowance: Mutex<Allowance>,
-    /// Whether a write was refused, and none has succeeded since.
-    pub(crate) is_refused: AtomicBool,
-    /// Whether the mount is being unmounted, so that it would not write a buffer back.
-    pub(crate) is_stopping: AtomicBool,
-    /// Each node, with the number of lookups that the kernel has not forgotten.
-    nodes: Mutex<HashMap<InodeId, (Arc<Node>, u64)>>,
-    pub(crate) open_files: OpenFiles,
-    pub(crate) listings: Mutex<HashMap<u64, Arc<tokio::sync::Mutex<Listing>>>>,
-    /// The files with buffered changes, and the time of the first one.
-    pub(crate) dirty: Mutex<HashMap<InodeId, (Arc<Node>, Instant)>>,
-    pub(crate) buffered_bytes: AtomicUsize,
-    pub(crate) blocks: Arc<Semaphore>,
-    pub(crate) uploads: Arc<Semaphore>,
-    pub(crate) reserved: Mutex<Reserved>,
-    /// Signals that the reservation has begun, or must end.
-    pub(crate) reservation_changed: Notify,
-    /// The requests that may wait for a lock, each with the signal that interrupts it.
-    pub(crate) waiting: Mutex<HashMap<u64, Arc<Notify>>>,
-    /// The number of requests that concern locks, and still run although their callers were killed.
-    pub(crate) abandoned: watch::Sender<usize>,
-    pub(crate) callers: Mutex<Callers>,
+    pub(crate) requests: Requests,
+    pub(crate) callers: Callers,
     pub(crate) owners: Owners,
-    pub(crate) kernel: OnceLock<Notifier>,
-    handles: AtomicU64,
+    pub(crate) blocks: Arc<Semaphore>,
 }
 
 impl Mount {
+    /// `session` must list the open files of `handles`.
     pub(crate) fn new(
-        session: Session,
-        open_files: OpenFiles,
         options: Options,
-        root: Stat,
+        session: Session,
+        handles: Arc<Handles>,
+        nodes: Arc<Nodes>,
+        reservation: Arc<Reservation>,
     ) -> Self {
-        let root = Node::new(root, Instant::now());
+        let master =
+            Arc::new(Master::new(session, options.is_hard, nodes.clone(), reservation.clone()));
+        let copies = options.layout.copies;
         Self {
-            client: session.client(None),
-            session,
+            writer: Writer::new(
+                master.clone(),
+                nodes.clone(),
+                handles.clone(),
+                reservation.clone(),
+                copies,
+            ),
+            requests: Requests::new(options.is_hard),
             options,
-            root: root.id.0.into(),
-            is_rootless: false.into(),
-            may_reserve: false,
-            is_write_only: false.into(),
-            lookups: Mutex::default(),
+            master,
+            nodes,
+            handles,
+            reservation,
+            lookups: Lookups::default(),
+            listings: Listings::default(),
             delegations: Delegations::default(),
-            allowance: Mutex::default(),
-            is_refused: false.into(),
-            is_stopping: false.into(),
-            nodes: Mutex::new([(root.id, (root, 1))].into()),
-            open_files,
-            listings: Mutex::default(),
-            dirty: Mutex::default(),
-            buffered_bytes: AtomicUsize::new(0),
-            blocks: Arc::new(Semaphore::new(MAX_BLOCKS)),
-            uploads: Arc::new(Semaphore::new(MAX_UPLOADS)),
-            reserved: Mutex::new(Reserved::new()),
-            reservation_changed: Notify::new(),
-            waiting: Mutex::default(),
-            abandoned: watch::Sender::default(),
-            callers: Mutex::default(),
+            callers: Callers::default(),
             owners: Owners::default(),
-            kernel: OnceLock::new(),
-            handles: AtomicU64::new(0),
+            blocks: Arc::new(Semaphore::new(MAX_BLOCKS)),
         }
     }
 
-    /// The client. Fails at once while the cluster is known to be unreachable.
-    pub(crate) fn client(&self) -> Result<&Client> {
-        if !self.options.is_hard && self.session.is_cut_off() {
-            Err(Errno::EIO)
-        } else {
-            Ok(&self.client)
-        }
+    /// See [`Callers::admit`].
+    pub(crate) fn admit(&self, thread: u32) -> Result<Option<SessionId>> {
+        self.callers.admit(self.master.session(), thread)
     }
 
-    /// Like `client`, for changes that rely on the locks of the session `held`, if there is one.
-    pub(crate) fn client_in(&self, held: Option<SessionId>) -> Result<Client> {
-        self.client().map(|_| self.session.client(held))
-    }
-
-    pub(crate) fn root(&self) -> InodeId {
-        InodeId(self.root.load(Ordering::Relaxed))
-    }
-
-    /// Moves the mount to the directory that has taken the path of its deleted root, as after a rollback.
-    pub(crate) async fn follow_root(&self) -> Result<Arc<Node>> {
-        let (path, asked_at) = (&self.options.root, Instant::now());
-        let stat = self.client()?.stat(path).await.map_err(errno)?;
-        if stat.kind != Kind::Directory {
-            return Err(Errno::ENOTDIR);
-        }
-        let root = self.remember(stat, asked_at);
-        if self.root.swap(root.id.0, Ordering::Relaxed) != root.id.0 {
-            tracing::warn!(
-                "{path} was deleted, and the mount now shows the directory that took its place"
-            );
-        }
-        Ok(root)
-    }
-
-    /// The kernel's number for an inode. The root of a mount always has the number 1.
-    pub(crate) fn number(&self, id: InodeId) -> INodeNo {
-        if id == self.root() { INodeNo::ROOT } else { INodeNo(id.0) }
-    }
-
-    pub(crate) fn id(&self, number: INodeNo) -> InodeId {
-        if number == INodeNo::ROOT { self.root() } else { InodeId(number.0) }
-    }
-
-    pub(crate) fn node(&self, number: INodeNo) -> Result<Arc<Node>> {
-        self.known(self.id(number)).ok_or(Errno::ESTALE)
-    }
-
-    pub(crate) fn known(&self, id: InodeId) -> Option<Arc<Node>> {
-        lock(&self.nodes).get(&id).map(|(node, _)| node.clone())
-    }
-
-    /// Counts a lookup of the inode, which the caller must then report to the kernel.
-    pub(crate) fn remember(&self, stat: Stat, asked_at: Instant) -> Arc<Node> {
-        match lock(&self.nodes).entry(stat.status.id) {
-            Entry::Vacant(entry) => entry.insert((Node::new(stat, asked_at), 1)).0.clone(),
-            Entry::Occupied(entry) => {
-                let (node, lookups) = entry.into_mut();
-                *lookups += 1;
-                node.view().learn(stat, asked_at);
-                node.clone()
-            }
-        }
-    }
-
-    pub(crate) fn forget(&self, number: INodeNo, count: u64) {
-        if let Entry::Occupied(mut entry) = lock(&self.nodes).entry(self.id(number)) {
-            entry.get_mut().1 = entry.get().1.saturating_sub(count);
-            if entry.get().1 == 0 && number != INodeNo::ROOT {
-                entry.remove();
-            }
-        }
-    }
-
-    /// A number for a handle, higher than all earlier ones.
-    pub(crate) fn next_handle(&self) -> u64 {
-        self.handles.fetch_add(1, Ordering::Relaxed) + 1
-    }
-
-    /// Performs an operation, and learns the attributes in its outcome. See `client_in` for `held`.
-    pub(crate) async fn perform(&self, held: Option<SessionId>, op: Op) -> Result<Outcome> {
-        self.try_perform(held, op, None).await?.map_err(errno)
-    }
-
-    /// Like `perform`, for a caller that handles some of the client's errors. The file of the
-    /// operation gets the `staged` contents.
-    pub(crate) async fn try_perform(
+    /// See [`Requests::attend`].
+    pub(crate) fn attend<R, T>(
         &self,
-        held: Option<SessionId>,
-        op: Op,
-        staged: Option<StagedContents>,
-    ) -> Result<std::result::Result<Outcome, synod_fs_client::Error>> {
-        let (asked_at, reservation) = (Instant::now(), lock(&self.reserved).id());
-        let is_make = matches!(op, Op::Make(_) | Op::MakeAt(..));
-        let own = self.may_reserve.then_some(reservation);
-        let outcome = match staged {
-            Some(staged) => staged.commit(own, op).await,
-            None => self.client_in(held)?.perform_under(own, op).await,
-        };
-        let Ok(outcome) = outcome else { return Ok(outcome) };
-        for stat in &outcome.stats {
-            if let Some(node) = self.known(stat.status.id) {
-                node.view().learn_change(stat.clone(), asked_at);
-            }
-        }
-        if is_make {
-            self.follow_reservation(reservation, &outcome, asked_at).await;
-        }
-        Ok(Ok(outcome))
+        thread: u32,
+        reply: R,
+        work: impl Future<Output = T>,
+    ) -> impl Future<Output = (Option<R>, T)> {
+        self.requests.attend(thread, reply, work, move || self.admit(thread) != Ok(None))
     }
 
-    /// Makes the kernel ask for the attributes again.
-    pub(crate) fn invalidate_attributes(&self, id: InodeId) {
-        if let Some(kernel) = self.kernel.get() {
-            // This fails only if the kernel has nothing cached.
-            kernel.inval_inode(self.number(id), -1, 0).ok();
+    pub(crate) async fn run_background_work(&self) {
+        tokio::join!(
+            self.end_reservations(),
+            self.writer.write_back_by_age(),
+            self.delegations.return_recalled(&self.master),
+            self.delegations.return_idle(&self.master)
+        );
+    }
+
+    async fn end_reservations(&self) {
+        loop {
+            self.reservation.await_end().await;
+            // A failure is reported to the file's handles.
+            self.writer.send_unsent().await.ok();
+            self.master.release(self.reservation.replace()).await;
         }
     }
 
-    /// Makes the kernel drop its pages too. That waits for requests, so the caller must hold no lock.
-    pub(crate) async fn invalidate_pages(&self, id: InodeId) {
-        let (Some(kernel), number) = (self.kernel.get().cloned(), self.number(id)) else { return };
-        tokio::task::spawn_blocking(move || kernel.inval_inode(number, 0, 0)).await.ok();
+    /// Writes back all buffered changes. Returns whether that has succeeded, and no file that is still
+    /// open has lost changes before. Its program may not have noticed that.
+    pub(crate) async fn write_back_all(&self) -> bool {
+        if !self.writer.write_back_older(Duration::ZERO).await {
+            return false;
+        }
+        let mut open = self.handles.open_files().into_iter().filter_map(|id| self.nodes.known(id));
+        !open.any(|node| node.data.try_lock().is_ok_and(|data| data.has_failed()))
     }
 }

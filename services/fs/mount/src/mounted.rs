@@ -5,7 +5,6 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Path as LocalPath, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -13,15 +12,17 @@ use fuser::{Config, MountOption, SessionACL};
 use nix::mount::{MntFlags, umount2};
 use synod_fs_client::inode::{Kind, Op};
 use synod_fs_client::{Client, Error, Layout, Path, Refusal, Session};
-use synod_io::sync::lock;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::callers::identify;
 use crate::dispatch::{Connected, Fuse};
-use crate::mount::{Mount, OpenFiles};
+use crate::handles::Handles;
+use crate::mount::Mount;
+use crate::nodes::Nodes;
 use crate::queue;
+use crate::reservation::Reservation;
 
 /// Time allowed for ending the session. After that, the session ends with its timeout.
 const END_TIMEOUT: Duration = Duration::from_secs(1);
@@ -129,7 +130,7 @@ impl Mounted {
             Ok(session) => session,
             Err(error) => {
                 if let Some(mount) = mount.get() {
-                    timeout(END_TIMEOUT, mount.session.end()).await.ok();
+                    timeout(END_TIMEOUT, mount.master.session().end()).await.ok();
                 }
                 return Err(MountError::Local(error));
             }
@@ -162,7 +163,7 @@ impl Mounted {
     /// If the directory is still mounted, or changes are lost.
     pub async fn unmount(self) -> io::Result<()> {
         if let Some(mount) = self.mount.get() {
-            mount.is_stopping.store(true, Relaxed);
+            mount.writer.stop_buffering();
         }
         let (directory, is_mounted) = (self.directory, self.ended.is_some());
         let detach = move || if is_mounted { detach(&directory) } else { Ok(()) };
@@ -172,9 +173,8 @@ impl Mounted {
         // A hard mount would wait for ever.
         let limit =
             if mount.options.is_hard { mount.options.session_timeout } else { Duration::MAX };
-        let is_complete = timeout(limit, mount.write_back_older(Duration::ZERO)).await == Ok(true)
-            && !mount.has_unreported_loss();
-        timeout(END_TIMEOUT, mount.session.end()).await.ok();
+        let is_complete = timeout(limit, mount.write_back_all()).await == Ok(true);
+        timeout(END_TIMEOUT, mount.master.session().end()).await.ok();
         if is_complete { detached } else { Err(io::Error::other("buffered changes are lost")) }
     }
 }
@@ -202,20 +202,15 @@ async fn serve(
         },
     };
 
-    lock(&mount.callers).device = device;
-    mount.kernel.get_or_init(|| session.notifier());
+    mount.callers.set_device(device);
+    mount.nodes.attach(session.notifier());
     std::thread::spawn(move || {
         if let Err(error) = ManuallyDrop::into_inner(session).run() {
             tracing::error!(%error, "the connection to the kernel has failed");
         }
         drop(end);
     });
-    tokio::join!(
-        mount.clone().end_reservations(),
-        mount.clone().write_back_by_age(),
-        mount.clone().return_recalled(),
-        mount.clone().return_idle()
-    );
+    mount.run_background_work().await;
 }
 
 /// Retries after a refusal too, because giving up would uncover the disk below the mount point.
@@ -247,18 +242,19 @@ async fn connect(client: &Client, options: &Options) -> Result<Arc<Mount>, Error
     if root.kind != Kind::Directory {
         return Err(Refusal::NotADirectory.into());
     }
-    let open_files = OpenFiles::default();
-    let listed = open_files.clone();
-    let list = move || lock(&listed).keys().copied().collect();
+    let handles = Arc::new(Handles::default());
+    let listed = handles.clone();
+    let list = move || listed.open_files();
     let session = Session::begin_with_files(client, options.session_timeout, list).await?;
     if options.is_hard {
         session.outlast_outages();
     }
 
-    let mut mount = Mount::new(session, open_files, options.clone(), root);
+    let nodes = Arc::new(Nodes::new(root));
     // A user with rights to one folder is denied this, and works without reservations.
-    mount.may_reserve = !mount.options.is_read_only && client.perform(Op::Release).await.is_ok();
-    Ok(Arc::new(mount))
+    let may_reserve = !options.is_read_only && client.perform(Op::Release).await.is_ok();
+    let reservation = Arc::new(Reservation::new(may_reserve));
+    Ok(Arc::new(Mount::new(options.clone(), session, handles, nodes, reservation)))
 }
 
 fn config(options: &Options) -> Config {

@@ -8,7 +8,7 @@ use synod_fs_client::InodeId;
 use synod_fs_client::inode::{Name, Stat};
 use synod_io::sync::lock;
 
-use crate::writes::Data;
+use crate::writer::Data;
 
 pub(crate) struct Node {
     pub(crate) id: InodeId,
@@ -113,5 +113,24 @@ impl View {
         } else {
             (self.stat, self.asked_at) = (stat, Some(asked_at));
         }
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use synod_fs_client::inode::{Kind, Make};
+
+    use super::*;
+
+    /// The attributes of an empty file.
+    pub(crate) fn stat(id: u64) -> Stat {
+        crate::tree::first_stat(
+            InodeId(id),
+            &Make::new(Name::In(InodeId(1), "a".into()), Kind::File),
+        )
+    }
+
+    pub(crate) fn node(id: u64) -> Arc<Node> {
+        Node::new(stat(id), Instant::now())
     }
 }

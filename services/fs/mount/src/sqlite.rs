@@ -16,7 +16,7 @@ use synod_fs_client::inode::{Lock, LockFamily, LockMode, Name};
 use tokio::time::sleep;
 
 use crate::errno::{Result, errno};
-use crate::files::Handle;
+use crate::handles::Handle;
 use crate::mount::Mount;
 use crate::node::Node;
 
@@ -53,17 +53,24 @@ impl Mount {
     ) -> Result<()> {
         let is_guard =
             lock.first == GUARD_BYTE && lock.last == GUARD_BYTE && lock.mode != LockMode::Free;
-        let database = node.view().shared_memory_of.clone().filter(|_| is_guard);
-        let Some((directory, database)) = database else { return Ok(()) };
+        if !is_guard {
+            return Ok(());
+        }
+        let Some((directory, database)) = node.view().shared_memory_of.clone() else {
+            return Ok(());
+        };
 
-        self.send_unsent().await?;
+        self.writer.send_unsent().await?;
         for name in [database.clone(), format!("{database}-wal")] {
-            let stat = self.client()?.lookup(Name::In(directory, name)).await.map_err(errno)?;
+            let stat =
+                self.master.client()?.lookup(Name::In(directory, name)).await.map_err(errno)?;
             // SQLite has opened both files by now.
-            let Some(file) = stat.and_then(|stat| self.known(stat.status.id)) else { continue };
+            let Some(file) = stat.and_then(|stat| self.nodes.known(stat.status.id)) else {
+                continue;
+            };
 
             // The claim ends with the file's last handle, so one must exist while it is taken.
-            let temporary = self.add_handle(file.id, false);
+            let temporary = self.handles.open(file.id, false);
             let claimed = self.claim(&file, handle.is_writable()).await;
             self.release(&file, temporary).await;
             if claimed == Err(Errno::EAGAIN) {
@@ -86,10 +93,10 @@ impl Mount {
             return Ok(());
         }
 
-        let whole = self.session.lock(LockFamily::Posix, CLAIM_OWNER, mode);
+        let whole = self.master.session().lock(LockFamily::Posix, CLAIM_OWNER, mode);
         let claim = Lock { first: CLAIM_BYTE, last: CLAIM_BYTE, ..whole };
         // No program can close this handle, which would end the claim for all of them.
-        let handle = self.new_handle(false);
+        let handle = self.handles.issue(false);
         let started_at = Instant::now();
         loop {
             match self.try_lock(file, handle, claim).await {

@@ -7,12 +7,11 @@ use std::time::Instant;
 use fuser::{Errno, FileType, INodeNo};
 use synod_fs_client::inode::{Kind, Make, Name, Op, SessionId, Stat, Update};
 use synod_fs_client::{Access, InodeId, SNAPSHOTS, Status};
-use synod_io::sync::lock;
 
 use crate::attributes::{SET_GID, now};
 use crate::encoding::to_stored;
 use crate::errno::{Result, errno};
-use crate::files::Handle;
+use crate::handles::Handle;
 use crate::mount::Mount;
 use crate::node::Node;
 
@@ -42,7 +41,7 @@ impl Mount {
         // The first check bounds the work of encoding.
         let stored = (name.len() <= 255).then(|| to_stored(name));
         let name = stored.filter(|name| name.len() <= 255).ok_or(Errno::ENAMETOOLONG)?;
-        Ok(Entry { directory: self.node(directory)?, name, held: None })
+        Ok(Entry { directory: self.nodes.get(directory)?, name, held: None })
     }
 
     /// Like `entry`, for a name that `thread` adds or removes.
@@ -57,18 +56,11 @@ impl Mount {
 
     pub(crate) async fn lookup(&self, entry: &Entry, thread: u32) -> Result<Arc<Node>> {
         let (directory, asked_at) = (entry.directory.id, Instant::now());
-        let unsent = {
-            let reserved = lock(&self.reserved);
-            if reserved.is_free(directory, &entry.name) {
-                return Err(Errno::ENOENT);
-            }
-            reserved.unsent(directory, &entry.name)
-        };
-        if let Some(node) = unsent {
-            self.settle(&node).await?;
+        if let Some(node) = self.reservation.look_up(directory, &entry.name)? {
+            self.writer.settle(&node).await?;
         }
-        let stat = self.look_up(entry.to_name(), thread).await?;
-        let node = self.remember(stat.ok_or(Errno::ENOENT)?, asked_at);
+        let stat = self.lookups.look_up(&self.master, entry.to_name(), thread).await?;
+        let node = self.nodes.remember(stat.ok_or(Errno::ENOENT)?, asked_at);
         node.note_name(directory, &entry.name);
         node.view().listed_as.take_if(|name| *name == entry.to_name());
         Ok(node)
@@ -78,7 +70,7 @@ impl Mount {
     /// kernel looks the name up again.
     pub(crate) async fn confirm_name(&self, node: &Node, thread: u32) -> Result<()> {
         let Some(name) = node.view().listed_as.clone() else { return Ok(()) };
-        match self.look_up(name, thread).await {
+        match self.lookups.look_up(&self.master, name, thread).await {
             Ok(Some(stat)) if stat.status.id == node.id => Ok(()),
             Ok(_) | Err(Errno::ESTALE) => {
                 node.view().listed_as = None;
@@ -90,8 +82,7 @@ impl Mount {
 
     /// Like `confirm_name`, for a call that may come through a descriptor, which the kernel does not repeat.
     pub(crate) async fn confirm_unopened(&self, node: &Node) -> Result<()> {
-        let is_open = lock(&self.open_files).contains_key(&node.id);
-        if is_open { Ok(()) } else { self.confirm_name(node, 0).await }
+        if self.handles.is_open(node.id) { Ok(()) } else { self.confirm_name(node, 0).await }
     }
 
     fn describe(&self, entry: &Entry, new: New) -> Make {
@@ -115,20 +106,12 @@ impl Mount {
     }
 
     async fn send_make(&self, entry: &Entry, mut make: Make) -> Result<Arc<Node>> {
-        {
-            let mut reserved = lock(&self.reserved);
-            reserved.take(entry.directory.id, &entry.name);
-            make.numbers = if make.kind == Kind::Directory && self.may_reserve {
-                reserved.wanted_numbers()
-            } else {
-                0
-            };
-        }
+        make.numbers = self.reservation.take_for_make(entry.directory.id, &entry.name, &make.kind);
         let (numbers, asked_at) = (make.numbers, Instant::now());
-        let stats = self.perform(entry.held, Op::Make(make.into())).await?.stats;
+        let stats = self.master.perform(entry.held, Op::Make(make.into())).await?.stats;
         let stat = stats.into_iter().next().ok_or(Errno::EIO)?;
-        lock(&self.reserved).add_numbers(stat.status.id, numbers);
-        let node = self.remember(stat, asked_at);
+        self.reservation.add_numbers(stat.status.id, numbers);
+        let node = self.nodes.remember(stat, asked_at);
         node.note_name(entry.directory.id, &entry.name);
         Ok(node)
     }
@@ -141,23 +124,22 @@ impl Mount {
         new: New,
         flags: i32,
     ) -> Result<(Arc<Node>, Handle)> {
-        self.check_open_files()?;
+        self.handles.check_room()?;
         let (caller, is_exclusive) = (new.owner, flags & libc::O_EXCL != 0);
         let make = self.describe(&entry, new);
         // A reservation can time out, so only the master can promise a name for good.
-        let may_defer =
-            !is_exclusive && lock(&self.reserved).is_free(entry.directory.id, &entry.name);
+        let may_defer = !is_exclusive && self.reservation.is_free(entry.directory.id, &entry.name);
         if may_defer
-            && self.has_room_for_names().await
+            && self.writer.has_room_for_names().await
             && let Some(node) = self.defer(&entry, &make)
         {
-            return Ok((node.clone(), self.add_handle(node.id, true)));
+            return Ok((node.clone(), self.handles.open(node.id, true)));
         }
         loop {
             match self.send_make(&entry, make.clone()).await {
                 Ok(node) => {
                     node.data.lock().await.is_new = true;
-                    return Ok((node.clone(), self.add_handle(node.id, true)));
+                    return Ok((node.clone(), self.handles.open(node.id, true)));
                 }
                 Err(Errno::EEXIST) if !is_exclusive => {}
                 Err(errno) => return Err(errno),
@@ -165,7 +147,7 @@ impl Mount {
             match self.lookup(&entry, 0).await {
                 Ok(node) => {
                     let opened = self.open_found(&node, caller, entry.held, flags).await;
-                    opened.inspect_err(|_| self.forget(self.number(node.id), 1))?;
+                    opened.inspect_err(|_| self.nodes.forget(self.nodes.number(node.id), 1))?;
                     return opened.map(|handle| (node, handle));
                 }
                 Err(Errno::ENOENT) => {}
@@ -205,18 +187,18 @@ impl Mount {
 
     /// Makes a file in a reserved directory without a request.
     fn defer(&self, entry: &Entry, make: &Make) -> Option<Arc<Node>> {
-        if entry.name == SNAPSHOTS || self.client().is_err() {
+        if entry.name == SNAPSHOTS || self.master.client().is_err() {
             return None;
         }
-        let node = lock(&self.reserved).defer(entry.directory.id, &entry.name, |id| {
-            let node = self.remember(first_stat(id, make), Instant::now());
+        let node = self.reservation.defer(entry.directory.id, &entry.name, |id| {
+            let node = self.nodes.remember(first_stat(id, make), Instant::now());
             let mut data = node.data.try_lock().expect("no other task knows the new file");
             let mut make = make.clone();
             (make.id, data.update) = (Some(id), std::mem::take(&mut make.update));
             data.unsent = Some(make);
             data.held = entry.held;
             drop(data);
-            self.mark_dirty(&node);
+            self.writer.mark_dirty(&node);
             node
         })?;
         node.note_name(entry.directory.id, &entry.name);
@@ -227,37 +209,40 @@ impl Mount {
 
     pub(crate) async fn link(&self, node: Arc<Node>, entry: Entry) -> Result<Arc<Node>> {
         self.confirm_unopened(&node).await?;
-        self.settle(&node).await?;
-        lock(&self.reserved).take(entry.directory.id, &entry.name);
+        self.writer.settle(&node).await?;
+        self.reservation.take(entry.directory.id, &entry.name);
         let asked_at = Instant::now();
         let stats =
-            self.perform(entry.held, Op::Link(node.id.into(), entry.to_name())).await?.stats;
-        Ok(self.remember(stats.into_iter().next().ok_or(Errno::EIO)?, asked_at))
+            self.master.perform(entry.held, Op::Link(node.id.into(), entry.to_name())).await?.stats;
+        Ok(self.nodes.remember(stats.into_iter().next().ok_or(Errno::EIO)?, asked_at))
     }
 
     pub(crate) async fn remove(&self, entry: Entry, kind: FileType, process: u32) -> Result<()> {
-        self.send_unsent().await?;
+        self.writer.send_unsent().await?;
         let (name, is_directory) = (entry.to_name(), kind == FileType::Directory);
-        self.perform(entry.held, Op::RemoveBy { name, is_directory, process }).await.map(drop)
+        self.master
+            .perform(entry.held, Op::RemoveBy { name, is_directory, process })
+            .await
+            .map(drop)
     }
 
     pub(crate) async fn rename(&self, from: Entry, to: Entry, replace: bool) -> Result<()> {
-        self.send_unsent().await?;
+        self.writer.send_unsent().await?;
         // The new name must not show a file whose bytes are still in the buffer.
-        if !lock(&self.dirty).is_empty()
-            && let Some(stat) = self.client()?.lookup(from.to_name()).await.map_err(errno)?
-            && let Some(node) = self.known(stat.status.id)
+        if self.writer.has_changes()
+            && let Some(stat) = self.master.client()?.lookup(from.to_name()).await.map_err(errno)?
+            && let Some(node) = self.nodes.known(stat.status.id)
         {
-            self.settle(&node).await?;
+            self.writer.settle(&node).await?;
         }
-        lock(&self.reserved).take(to.directory.id, &to.name);
+        self.reservation.take(to.directory.id, &to.name);
         let rename = Op::Rename { from: from.to_name(), to: to.to_name(), replace };
-        self.perform(from.held, rename).await.map(drop)
+        self.master.perform(from.held, rename).await.map(drop)
     }
 }
 
 /// The attributes that the master will give to a new file.
-fn first_stat(id: InodeId, make: &Make) -> Stat {
+pub(crate) fn first_stat(id: InodeId, make: &Make) -> Stat {
     let (Update { mode, owner, group, .. }, now) = (&make.update, now());
     let status = Status {
         id,

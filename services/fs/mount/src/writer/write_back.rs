@@ -1,6 +1,5 @@
 //! Sends the buffered changes of a file to the cluster.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
@@ -12,15 +11,14 @@ use futures_util::stream::FuturesUnordered;
 use synod_fs_client::inode::{InodeError, MAX_CONTENTS_BYTES, Make, Name, Op, Stat, Update};
 use synod_fs_client::staging::StagedContents;
 use synod_fs_client::{Error, File, Path};
-use synod_io::sync::lock;
 use tokio::time::sleep;
 
+use super::appends::append;
+use super::extents::Extents;
+use super::{Data, Writer};
 use crate::errno::{Result, errno, is_refusal};
-use crate::extents::Extents;
-use crate::files::Handle;
-use crate::mount::Mount;
+use crate::handles::Handle;
 use crate::node::Node;
-use crate::writes::Data;
 
 /// Runs that are written at a time. Those of one chunk share their syncs.
 const PARALLEL_RUNS: usize = 32;
@@ -39,13 +37,19 @@ pub(crate) enum Destination {
     Disks,
 }
 
-impl Mount {
+impl Writer {
     /// Writes back the buffered changes. A failure is also reported to the file's handles.
     pub(crate) async fn settle(&self, node: &Node) -> Result<()> {
         let losses = node.losses.load(Relaxed);
         self.write_back(node, &mut *node.data.lock().await, Destination::Any).await?;
         // Another task may have taken the changes, and failed.
         if node.losses.load(Relaxed) == losses { Ok(()) } else { Err(Errno::EIO) }
+    }
+
+    /// Sends all files that the master does not have yet.
+    pub(crate) async fn send_unsent(&self) -> Result<()> {
+        let unsent = self.reservation.unsent();
+        join_all(unsent.iter().map(|node| self.settle(node))).await.into_iter().collect()
     }
 
     /// Like `settle`, for a caller that holds the file's data.
@@ -66,9 +70,9 @@ impl Mount {
 
     /// Fails if the file's locks have just been found lost. Its buffered changes are then dropped.
     pub(crate) async fn check_session(&self, node: &Node, data: &mut Data) -> Result<()> {
-        if self.options.is_hard && !data.locks.is_empty() {
+        if self.master.is_hard() && !data.locks.is_empty() {
             // Waits until the master has confirmed whether the locks still hold.
-            self.session.confirm().await.map_err(errno)?;
+            self.master.session().confirm().await.map_err(errno)?;
         }
         if self.take_lost_locks(node, data) {
             return self.finish_write_back(node, data, Err(Errno::EIO)).await;
@@ -77,10 +81,10 @@ impl Mount {
     }
 
     fn take_lost_locks(&self, node: &Node, data: &mut Data) -> bool {
-        let are_lost = data.locks.take_lost(&self.session);
+        let are_lost = data.locks.take_lost(self.master.session());
         if are_lost {
             tracing::error!(inode = node.id.0, "the session has timed out, and locks are lost");
-            data.unlocked_below = self.next_handle();
+            data.unlocked_below = self.handles.next_number();
         }
         are_lost
     }
@@ -92,19 +96,19 @@ impl Mount {
         if data.is_on_disks || !handle.is_writable() {
             return Ok(());
         }
-        let (client, file) = (self.client()?, self.file(node, data)?);
+        let (client, file) = (self.master.client()?, self.file(node, data)?);
         let opened = client.open_inode(node.id).await.map_err(errno)?;
         if opened.contents.is_some() {
             file.rewrite_first_chunk().await.map_err(errno)?;
             let times = Self::with_times(node, None, Update::default(), &opened.stat);
-            self.perform(data.session(), times).await?;
+            self.master.perform(data.session(), times).await?;
         }
         data.is_on_disks = true;
         Ok(())
     }
 
     async fn send_changes(&self, node: &Node, data: &mut Data, to: Destination) -> Result<Sent> {
-        let mut runs = self.change_extents(data, Extents::take);
+        let mut runs = self.dirty.change(&mut data.extents, Extents::take);
         let size = node.view().stat.status.size;
         // Below feature level 9, the retries of a command outlast its session. The bytes of a locked
         // file therefore go through a primary.
@@ -136,7 +140,7 @@ impl Mount {
         let file = self.file(node, data)?;
         match runs.pop_if(|_| data.appends) {
             Some((_, bytes)) => {
-                let end = self.append(node, &file, bytes).await?;
+                let end = append(&self.master, node, &file, bytes).await?;
                 node.view().stat.status.size = end;
             }
             None => {
@@ -171,7 +175,12 @@ impl Mount {
         // A program that rewrites a file in place would have its bytes written twice.
         let layout = node.view().stat.status.layout.filter(|_| data.is_from_empty);
         let Some(layout) = layout else { return Ok(Err(InodeError::NoRoom.into())) };
-        match self.client_in(data.session())?.stage(layout, std::slice::from_ref(bytes)).await {
+        match self
+            .master
+            .client_in(data.session())?
+            .stage(layout, std::slice::from_ref(bytes))
+            .await
+        {
             Ok(Some(staged)) => self.send_update(node, data, None, Some(staged)).await,
             Ok(None) => Ok(Err(InodeError::NoRoom.into())),
             Err(error) => Ok(Err(error)),
@@ -190,7 +199,7 @@ impl Mount {
         update.contents = contents;
         let stat = node.view().stat.clone();
         let op = Self::with_times(node, data.unsent.clone(), update, &stat);
-        let outcome = self.try_perform(data.session(), op, staged).await?;
+        let outcome = self.master.try_perform(data.session(), op, staged).await?;
         Ok(outcome.map(|outcome| outcome.stats.into_iter().next().map(Box::new)))
     }
 
@@ -206,24 +215,24 @@ impl Mount {
     }
 
     /// Creates the file at the master before its bytes are written, unless the master has it.
-    pub(crate) async fn send_creation(&self, data: &mut Data) -> Result<()> {
+    pub(super) async fn send_creation(&self, data: &mut Data) -> Result<()> {
         let Some(mut make) = data.unsent.clone() else { return Ok(()) };
         make.update = std::mem::take(&mut data.update);
         // Writing the bytes changes this time, so it is set again afterwards.
         data.update.modified = make.update.modified;
-        self.perform(data.session(), Op::Make(make.into())).await?;
+        self.master.perform(data.session(), Op::Make(make.into())).await?;
         self.forget_creation(data);
         Ok(())
     }
 
     fn forget_creation(&self, data: &mut Data) {
         if let Some(Make { name: Name::In(directory, name), .. }) = data.unsent.take() {
-            lock(&self.reserved).sent(directory, name);
+            self.reservation.sent(directory, name);
         }
     }
 
     /// Empties the buffers. After a failure, their contents are lost.
-    pub(crate) async fn finish_write_back(
+    pub(super) async fn finish_write_back(
         &self,
         node: &Node,
         data: &mut Data,
@@ -234,13 +243,11 @@ impl Mount {
             upload.finish().await.ok();
         }
         self.forget_creation(data);
-        self.change_extents(data, Extents::take);
+        self.dirty.change(&mut data.extents, Extents::take);
         data.update = Update::default();
         data.held = None;
-        lock(&self.dirty).remove(&node.id);
 
-        let mut view = node.view();
-        view.is_dirty = false;
+        let mut view = self.dirty.clear(node);
         match sent {
             Ok(Some(stat)) => view.learn_change(*stat, Instant::now()),
             Ok(None) => view.invalidate(),
@@ -248,10 +255,10 @@ impl Mount {
                 view.invalidate();
                 data.drop_caches();
                 let errno = if is_refusal(errno) { errno } else { Errno::EIO };
-                data.failure = Some((errno, self.next_handle()));
+                data.failure = Some((errno, self.handles.next_number()));
                 node.losses.fetch_add(1, Relaxed);
                 // A program that repeats its write on a full disk must not fill the log too.
-                if !(is_refusal(errno) && self.is_refused.swap(true, Relaxed)) {
+                if !(is_refusal(errno) && self.space.note_refusal()) {
                     tracing::error!(
                         inode = node.id.0,
                         ?errno,
@@ -262,41 +269,30 @@ impl Mount {
             }
         }
         if view.stat.status.size > 0 {
-            self.is_refused.store(false, Relaxed);
+            self.space.note_success();
         }
         Ok(())
     }
 
-    pub(crate) fn file(&self, node: &Node, data: &mut Data) -> Result<File> {
-        let client = self.client()?;
-        let session = self.session.id();
+    pub(super) fn file(&self, node: &Node, data: &mut Data) -> Result<File> {
+        let client = self.master.client()?;
+        let session = self.master.session().id();
         if data.file.as_ref().is_none_or(|(opened_in, _)| *opened_in != session) {
             let file = client.file(&Path::of_inode(node.id), &node.view().stat).map_err(errno)?;
             data.file = Some((session, file));
         }
         let (_, file) = data.file.as_ref().ok_or(Errno::EIO)?;
-        Ok(self.session.fence(file, data.session()))
+        Ok(self.master.session().fence(file, data.session()))
     }
 
     /// Writes back the files that have had buffered changes for at least `age`. Returns whether
     /// all succeeded.
     pub(crate) async fn write_back_older(&self, age: Duration) -> bool {
-        let due: Vec<_> = {
-            let dirty = lock(&self.dirty);
-            let due = dirty.values().filter(|(_, since)| since.elapsed() >= age);
-            due.map(|(node, _)| node.clone()).collect()
-        };
+        let due = self.dirty.older_than(age);
         join_all(due.iter().map(|node| self.settle(node))).await.iter().all(Result::is_ok)
     }
 
-    /// Whether a file that is still open has lost changes. Its program may not have noticed that.
-    pub(crate) fn has_unreported_loss(&self) -> bool {
-        let open = Vec::from_iter(lock(&self.open_files).keys().copied());
-        let mut nodes = open.into_iter().filter_map(|id| self.known(id));
-        nodes.any(|node| node.data.try_lock().is_ok_and(|data| data.failure.is_some()))
-    }
-
-    pub(crate) async fn write_back_by_age(self: Arc<Self>) {
+    pub(crate) async fn write_back_by_age(&self) {
         loop {
             sleep(AGE_CHECK).await;
             self.write_back_older(MAX_AGE).await;

@@ -1,98 +1,24 @@
 //! Takes the writes to a file: into its buffer, or through to the cluster.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
-use std::time::Instant;
 
 use fuser::{Errno, WriteFlags};
-use synod_fs_client::File;
-use synod_fs_client::inode::{Make, SessionId, Update};
-use synod_io::sync::lock;
+use synod_fs_client::inode::SessionId;
 
-use crate::appends::MAX_APPEND_BYTES;
+use super::appends::MAX_APPEND_BYTES;
+use super::extents::PIECE_BYTES;
+use super::upload::Upload;
+use super::{Data, Destination, Writer};
 use crate::attributes::{now, without_set_id};
-use crate::contents::{Contents, Version};
 use crate::errno::{Result, errno};
-use crate::extents::{Extents, PIECE_BYTES};
-use crate::files::Handle;
-use crate::locks::Locks;
-use crate::mount::Mount;
+use crate::handles::Handle;
 use crate::node::Node;
-use crate::space::Allowance;
-use crate::upload::Upload;
-use crate::write_back::Destination;
 
 /// Buffered bytes of one file, and of all files, beyond which a writer waits for the cluster.
 const MAX_FILE_BYTES: usize = 2 * PIECE_BYTES;
 const MAX_BUFFERED_BYTES: usize = 256 << 20;
 /// Separate runs of bytes in one file, beyond which a writer waits. Each costs a request.
 const MAX_RUNS: usize = 1_024;
-
-/// The buffers, caches and locks of a file.
-#[derive(Default)]
-pub(crate) struct Data {
-    /// The file's creation, if the master does not have the file yet.
-    pub(crate) unsent: Option<Make>,
-    /// Whether this mount has made the file, and has had it open since.
-    pub(crate) is_new: bool,
-    /// Attributes that are set after the bytes are written.
-    pub(crate) update: Update,
-    pub(crate) extents: Extents,
-    /// Whether the extents are one run of appends, whose offset is only a guess.
-    pub(crate) appends: bool,
-    /// Whether the file was empty when the first of the extents was written.
-    pub(crate) is_from_empty: bool,
-    pub(crate) allowance: Allowance,
-    pub(crate) upload: Option<Upload>,
-    /// Keeps the lease between the writes of one session, whose end revokes it.
-    pub(crate) file: Option<(SessionId, File)>,
-    /// The error of the last lost write, and the number below which handles were open then.
-    pub(crate) failure: Option<(Errno, u64)>,
-    /// The number below which handles were open when locks were lost.
-    pub(crate) unlocked_below: u64,
-    /// Whether it is known that no part of the file is only in the master's log.
-    pub(crate) is_on_disks: bool,
-    pub(crate) contents: Option<Arc<Contents>>,
-    /// The version that the kernel's pages have, if it is known.
-    pub(crate) kernel_version: Option<Version>,
-    pub(crate) locks: Locks,
-    /// The session in which a writer of the buffered changes had a lock, on any file.
-    pub(crate) held: Option<SessionId>,
-}
-
-impl Data {
-    /// The session whose locks the buffered changes rely on. They are lost with it.
-    pub(crate) fn session(&self) -> Option<SessionId> {
-        self.locks.session().or(self.held)
-    }
-
-    /// Whether a change that relies on the locks of `held` may join the buffered ones. An upload that
-    /// began without a lock would go on in the next session.
-    pub(crate) fn may_bind(&self, held: Option<SessionId>) -> bool {
-        self.upload.is_none() || held.is_none() || self.held.is_some()
-    }
-
-    /// Fails if locks were lost while `handle` was open. Its program must not read on either.
-    pub(crate) fn check_locks(&self, handle: Handle) -> Result<()> {
-        if handle.number() < self.unlocked_below { Err(Errno::EIO) } else { Ok(()) }
-    }
-
-    /// Fails if writes or locks were lost while `handle` was open.
-    pub(crate) fn check_writes(&self, handle: Handle) -> Result<()> {
-        let failure = self.failure.filter(|(_, bound)| handle.number() < *bound);
-        failure.map_or(Ok(()), |(errno, _)| Err(errno))
-    }
-
-    pub(crate) fn drop_caches(&mut self) {
-        (self.contents, self.kernel_version, self.is_on_disks) = (None, None, false);
-    }
-
-    /// Frees what only an open file needs.
-    pub(crate) fn close(&mut self) {
-        (self.contents, self.file, self.failure) = (None, None, None);
-        self.is_new = false;
-    }
-}
 
 /// The parts of a write request beside its bytes.
 #[derive(Clone, Copy)]
@@ -132,13 +58,7 @@ impl Write {
     }
 }
 
-impl Mount {
-    pub(crate) fn mark_dirty(&self, node: &Arc<Node>) {
-        if !std::mem::replace(&mut node.view().is_dirty, true) {
-            lock(&self.dirty).insert(node.id, (node.clone(), Instant::now()));
-        }
-    }
-
+impl Writer {
     /// Buffers a write, if that needs no request. [`drain`](Self::drain) must follow.
     pub(crate) fn try_buffer(
         &self,
@@ -147,7 +67,7 @@ impl Mount {
         write: Write,
         bytes: &[u8],
     ) -> Option<Result<Write>> {
-        let is_ready = write.fits(data) && self.take_allowance(data, bytes.len() as u64);
+        let is_ready = write.fits(data) && self.space.take(&mut data.allowance, bytes.len() as u64);
         is_ready.then(|| self.buffer(node, data, write, bytes))
     }
 
@@ -188,7 +108,7 @@ impl Mount {
         bytes: &[u8],
     ) -> Result<Write> {
         data.check_writes(write.handle)?;
-        self.client()?;
+        self.master.client()?;
         let (layout, size) = {
             let status = &node.view().stat.status;
             (status.layout.ok_or(Errno::EISDIR)?, status.size)
@@ -199,12 +119,12 @@ impl Mount {
             return Err(Errno::EFBIG);
         }
 
-        data.held = data.held.or(self.unless_lost(write.held)?);
+        self.bind(data, write.held)?;
         self.mark_dirty(node);
         if data.extents.count() == 0 {
             data.is_from_empty = size == 0;
         }
-        self.change_extents(data, |extents| extents.insert(write.offset, bytes));
+        self.dirty.change(&mut data.extents, |extents| extents.insert(write.offset, bytes));
         data.appends = write.appends;
         (data.contents, data.kernel_version, data.update.modified) = (None, None, None);
 
@@ -223,7 +143,7 @@ impl Mount {
     /// Sends what should not stay in the buffer after a write.
     pub(crate) async fn drain(&self, node: &Node, data: &mut Data, write: Write) -> Result<()> {
         if write.drops_set_id && data.update.mode.is_some() && data.unsent.is_none() {
-            self.invalidate_attributes(node.id);
+            self.nodes.invalidate_attributes(node.id);
         }
         if write.is_synchronous {
             return self.sync(node, data, write.handle).await;
@@ -238,18 +158,19 @@ impl Mount {
         let is_full = data.extents.bytes()
             >= if data.appends { MAX_APPEND_BYTES } else { MAX_FILE_BYTES }
             || data.extents.count() >= MAX_RUNS
-            || self.buffered_bytes.load(Relaxed) >= MAX_BUFFERED_BYTES;
+            || self.dirty.bytes() >= MAX_BUFFERED_BYTES;
         if is_full { self.write_back(node, data, Destination::Disks).await } else { Ok(()) }
     }
 
     async fn upload_piece(&self, node: &Node, data: &mut Data, offset: u64) -> Result<()> {
-        let Some((start, piece)) = self.change_extents(data, |extents| extents.take_piece(offset))
+        let Some((start, piece)) =
+            self.dirty.change(&mut data.extents, |extents| extents.take_piece(offset))
         else {
             return Ok(());
         };
         // A file that is written steadily needs no write-back by age, unless other runs wait too.
         if data.extents.count() <= 1 && data.extents.starts_at_or_after(start) {
-            lock(&self.dirty).entry(node.id).and_modify(|(_, since)| *since = Instant::now());
+            self.dirty.reset_age(node);
         }
         self.send_creation(data).await?;
         if let Some(elsewhere) = data.upload.take_if(|upload| upload.offset != start) {
@@ -266,16 +187,5 @@ impl Mount {
         }
         data.upload = Some(upload);
         Ok(())
-    }
-
-    pub(crate) fn change_extents<T>(
-        &self,
-        data: &mut Data,
-        change: impl FnOnce(&mut Extents) -> T,
-    ) -> T {
-        self.buffered_bytes.fetch_sub(data.extents.bytes(), Relaxed);
-        let result = change(&mut data.extents);
-        self.buffered_bytes.fetch_add(data.extents.bytes(), Relaxed);
-        result
     }
 }
