@@ -1,7 +1,7 @@
 //! Serves one connection of a client or another chunk server, and dispatches its requests.
 //!
 //! Next: `master.rs` for commands and queries, `push.rs` and `rounds.rs` for the bytes of a write,
-//! and `store.rs` for those of a read. `Node::answer` is the table.
+//! and `reader.rs` and `store.rs` for those of a read. `Node::answer` is the table.
 
 use std::io;
 use std::ops::Range;
@@ -12,7 +12,6 @@ use axum::Extension;
 use axum::extract::{self, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::OptionFuture;
 use hyper::upgrade::Upgraded;
@@ -103,14 +102,14 @@ impl Node {
             Ok(agreed) => agreed,
             Err(refusal) => return refusal,
         };
-        let own = (self.store.founding)().map(|id| id.0);
+        let own = (self.disk.store().founding)().map(|id| id.0);
         let mut named = HeaderMap::new();
         founding::write(own, &mut named);
         if own.zip(founding::read(request.headers())).is_some_and(|(own, other)| own != other) {
             let why = "this chunk server belongs to another founding of the cluster";
             return (named, refuse(StatusCode::SERVICE_UNAVAILABLE, why)).into_response();
         }
-        let Ok(permit) = self.connections.clone().try_acquire_owned() else {
+        let Some(permit) = self.connections.admit() else {
             let why = "all connections of the file system are taken";
             return refuse(StatusCode::SERVICE_UNAVAILABLE, why);
         };
@@ -147,7 +146,7 @@ impl Node {
         let mut permit = Some(permit);
         let stream = synod_net::http::upgraded(upgraded)?;
         let mut connection = Connection::new(stream, version);
-        let mut stopping = self.stopping.subscribe();
+        let mut stopping = self.connections.closing();
         let welcome = Welcome { cluster: self.cluster.0, node: self.id, leader: self.leader() };
         connection.send_welcome(&welcome).await?;
         // The report of a disk can list far more chunks than any request of a user has elements.
@@ -191,7 +190,7 @@ impl Node {
 
     /// Answers a request if its caller is authorized.
     async fn admit(
-        self: &Arc<Self>,
+        &self,
         from: &Requester,
         request: Request,
         session: Option<SessionId>,
@@ -222,7 +221,7 @@ impl Node {
         request: &Request,
         path: Option<Path>,
     ) -> io::Result<Verdict> {
-        match (from, self.local_master()) {
+        match (from, self.master.local()) {
             (Requester::Caller(caller), Some(master)) => {
                 Ok(master.authorize(caller, request, path).await)
             }
@@ -241,7 +240,7 @@ impl Node {
     }
 
     async fn answer(
-        self: &Arc<Self>,
+        &self,
         from: &Requester,
         request: Request,
         session: Option<SessionId>,
@@ -249,7 +248,7 @@ impl Node {
         to: &mut Connection,
     ) -> io::Result<()> {
         let member = match from {
-            Requester::Caller(caller) => self.local_master().map(|master| (master, caller)),
+            Requester::Caller(caller) => self.master.local().map(|master| (master, caller)),
             Requester::Visitor(_) => None,
         };
         match (request, member) {
@@ -296,15 +295,17 @@ impl Node {
                 | Request::Authorize(_),
                 None,
             ) => self.redirect(to).await,
-            (Request::Push(push), _) => self.receive_push(push, to).await,
-            (Request::Write(lease, write), _) => to.send(&self.write(lease, write).await).await,
-            (Request::Prepare(mutation), _) => to.send(&self.prepare(mutation).await).await,
+            (Request::Push(push), _) => self.pushes.receive(push, to, &self.master).await,
+            (Request::Write(lease, write), _) => {
+                to.send(&self.rounds.write(lease, write).await).await
+            }
+            (Request::Prepare(mutation), _) => to.send(&self.rounds.prepare(mutation).await).await,
             (Request::Read(handle, stamp, range), _) => {
                 self.read(handle, stamp, range, buffers, to).await
             }
             (Request::DiskSpace, _) => {
-                let space = self.on_disk(|store| store.space.measure()).await;
-                to.send(&space.map(|space| self.within_capacity(space))).await
+                let space = self.disk.run(|store| store.space.measure()).await;
+                to.send(&space.map(|space| self.standing.within_capacity(space))).await
             }
             (Request::Within(..) | Request::InSession(_), _) => {
                 Err(io::Error::other("this request cannot be within a path"))
@@ -318,7 +319,7 @@ impl Node {
         buffers: Option<&Buffers>,
         to: &mut Connection,
     ) -> io::Result<()> {
-        let turn = self.listing.acquire().await;
+        let turn = self.connections.listing_turn().await;
         let mut charge = reserve(buffers, PAGE_BYTES).await;
         let page = page.await;
         if let Some(charge) = &mut charge {
@@ -342,17 +343,9 @@ impl Node {
         if length > MAX_PIECE_BYTES {
             return to.send(&Err::<u64, _>(Fault::Invalid)).await;
         }
-        // A composite chunk waits for reads on other servers, so it must not take their memory.
-        let memory = if stamp.is_logged() { &self.composing } else { &self.reading };
-        let _memory = memory.acquire_many(length).await;
+        let _memory = self.reader.reserve(stamp, length).await;
         let _charge = reserve(buffers, length as usize).await;
-        let with_checksum = |bytes: Bytes| (synod_codec::hash(&bytes), bytes);
-        let read = if let Some(master) = self.local_master().filter(|_| stamp.is_logged()) {
-            self.read_indirect(master, handle, stamp, range).await.map(with_checksum)
-        } else {
-            self.read_on_disk(move |store| store.read(handle, stamp, range).map(with_checksum))
-                .await
-        };
+        let read = self.reader.read(handle, stamp, range).await;
         // Other reads wait for this memory, so a client that does not read gets little time.
         let checksum = read.as_ref().map(|(checksum, _)| checksum);
         within(TIMEOUT, to.send(&checksum)).await?;

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use synod_fs_client::wire::fault;
@@ -19,7 +19,7 @@ use synod_lifecycle::Problem;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use crate::server::Node;
+use crate::disk_queue::DiskQueue;
 
 const LIST_FILE: &str = "damaged";
 /// Pause between two updates of the list, while there is damage.
@@ -105,25 +105,23 @@ fn write_list(dir: &Path, handles: &[Handle]) -> io::Result<()> {
     write_durably(&path, text.as_bytes())
 }
 
-impl Node {
-    /// Keeps the list of damaged chunks up to date.
-    pub(crate) async fn list_damage(self: Arc<Self>) {
-        let dir = self.config.dir.clone();
-        let mut listed = self.on_disk(move |_| Ok(read_list(&dir))).await.unwrap_or_default();
-        loop {
-            let damaged = Vec::from_iter(self.store.inventory().damaged_files().take(MAX_FILES));
-            if damaged.is_empty() && listed.is_empty() {
-                self.store.damage().has_grown.notified().await;
-                continue;
-            }
-            if damaged != listed {
-                let dir = self.config.dir.clone();
-                let write = self
-                    .on_disk(move |_| write_list(&dir, &damaged).map(|()| damaged).map_err(fault));
-                // A full disk must go on serving, so after a failure the next round tries again.
-                listed = write.await.unwrap_or(listed);
-            }
-            sleep(LIST_PAUSE).await;
+/// Keeps the list of damaged chunks up to date.
+pub(crate) async fn list_damage(dir: PathBuf, disk: DiskQueue) {
+    let listed_in = dir.clone();
+    let mut listed = disk.run(move |_| Ok(read_list(&listed_in))).await.unwrap_or_default();
+    loop {
+        let damaged = Vec::from_iter(disk.store().inventory().damaged_files().take(MAX_FILES));
+        if damaged.is_empty() && listed.is_empty() {
+            disk.store().damage().has_grown.notified().await;
+            continue;
         }
+        if damaged != listed {
+            let dir = dir.clone();
+            let write =
+                disk.run(move |_| write_list(&dir, &damaged).map(|()| damaged).map_err(fault));
+            // A full disk must go on serving, so after a failure the next round tries again.
+            listed = write.await.unwrap_or(listed);
+        }
+        sleep(LIST_PAUSE).await;
     }
 }

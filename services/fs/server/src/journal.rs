@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError, RwLock};
+use std::sync::{Condvar, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -22,7 +22,7 @@ use tokio::sync::{Notify, SemaphorePermit};
 use tokio::time::{sleep, timeout};
 
 use crate::directory::{ChunkDirectory, ChunkFile};
-use crate::server::Node;
+use crate::disk_queue::DiskQueue;
 use crate::yielding::{Turns, Yielding};
 
 const FILE: &str = "journal";
@@ -322,34 +322,32 @@ impl JournalFile {
     }
 }
 
-impl Node {
-    /// Makes the journal when it is first wanted, and then its checkpoints.
-    pub(crate) async fn keep_journal(self: Arc<Self>) {
-        let journal = self.store.journal();
-        while journal.file.get().is_none() {
-            journal.is_wanted.notified().await;
-            self.on_disk(crate::Store::create_journal).await.ok();
-            if journal.file.get().is_none() {
-                sleep(CHECKPOINT_INTERVAL).await;
-            }
+/// Makes the journal when it is first wanted, and then its checkpoints.
+pub(crate) async fn keep_journal(disk: DiskQueue) {
+    let journal = disk.store().journal();
+    while journal.file.get().is_none() {
+        journal.is_wanted.notified().await;
+        disk.run(crate::Store::create_journal).await.ok();
+        if journal.file.get().is_none() {
+            sleep(CHECKPOINT_INTERVAL).await;
         }
+    }
 
-        let mut has_records = false;
-        loop {
-            if !has_records {
-                journal.is_wanted.notified().await;
-            }
-            // A signal may be left from a half that has had its checkpoint.
-            let is_due = async {
-                while !lock(&journal.state).journal.is_checkpoint_due()
-                    || lock(&journal.state).is_frozen
-                {
-                    journal.is_checkpoint_due.notified().await;
-                }
-            };
-            drop(timeout(CHECKPOINT_INTERVAL, is_due).await);
-            has_records = self.on_disk(|store| Ok(store.checkpoint())).await == Ok(true);
+    let mut has_records = false;
+    loop {
+        if !has_records {
+            journal.is_wanted.notified().await;
         }
+        // A signal may be left from a half that has had its checkpoint.
+        let is_due = async {
+            while !lock(&journal.state).journal.is_checkpoint_due()
+                || lock(&journal.state).is_frozen
+            {
+                journal.is_checkpoint_due.notified().await;
+            }
+        };
+        drop(timeout(CHECKPOINT_INTERVAL, is_due).await);
+        has_records = disk.run(|store| Ok(store.checkpoint())).await == Ok(true);
     }
 }
 

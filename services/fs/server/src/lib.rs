@@ -7,20 +7,22 @@
 //! | module | job |
 //! |---|---|
 //! | `config` | the file `fs.toml` |
-//! | `server`, `connection` | start and stop; the dispatch of requests |
+//! | `server`, `connection`, `connections` | composes the parts; the dispatch of requests; their limits |
+//! | `master_link`, `disk_queue` | the ways of all parts to the master, and to the disk |
 //! | `master`, `startup` | commands and queries to this node's copy of the master; the steps before it serves |
 //! | `permit`, `inquiry` | permission checks, for a member's callers and for those of storage nodes |
 //! | `quota`, `pressure` | the limits that are checked before the log; writes on full disks |
 //! | `new_buckets`, `drafts` | closes new buckets to other users; deletes the drafts of dead writers |
 //! | `storage` | storage nodes |
-//! | `indirect`, `packer` | reads of logged and composite chunks; the leader's packing of small files |
+//! | `reader`, `indirect`, `packer` | reads; the places of logged and composite chunks; the leader's packing of small files |
 //! | `salvage` | finds the lost bytes of chunks that have no intact copy |
 //! | `push`, `buffer` | forwards data along a chain; the memory for it |
 //! | `rounds` | the primary's rounds, and a replica's part in them |
 //! | `store`, `directory`, `owner`, `founding`, `space` | locks; chunk files; their ownership; the disk reserve |
 //! | `journal`, `yielding` | one sync for many small new chunks; its pauses in favour of the log |
-//! | `heartbeat`, `background`, `audit` | reports to the leader; the scrub; garbage collection and adoption |
-//! | `unaccounted` | reports and releases the chunks that the master has no record of |
+//! | `heartbeat`, `standing` | reports to the leader; their results |
+//! | `background`, `audit` | the scrub; garbage collection and adoption |
+//! | `unaccounted` | the leader's table of the chunks that the master has no record of |
 //! | `pace` | slows the periodic tasks down on an idle cluster |
 //! | `lifecycle`, `scan`, `stalls`, `damage` | answers to operator commands |
 //! | `backup` | saves the files through a client, and restores them |
@@ -31,9 +33,11 @@ mod backup;
 mod buffer;
 mod config;
 mod connection;
+mod connections;
 mod console;
 mod damage;
 mod directory;
+mod disk_queue;
 mod drafts;
 mod founding;
 mod heartbeat;
@@ -42,6 +46,7 @@ mod inquiry;
 mod journal;
 mod lifecycle;
 mod master;
+mod master_link;
 mod new_buckets;
 mod owner;
 mod pace;
@@ -51,6 +56,7 @@ mod pressure;
 mod publishing;
 mod push;
 mod quota;
+mod reader;
 mod removal;
 mod rounds;
 mod salvage;
@@ -59,6 +65,7 @@ mod server;
 mod service;
 mod space;
 mod stalls;
+mod standing;
 mod startup;
 mod storage;
 mod store;

@@ -15,11 +15,11 @@ use synod_io::sync::lock;
 use synod_io::task::spawn_blocking;
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
 
-use crate::heartbeat::Standing;
 use crate::master::Master;
 use crate::owner::Owner;
 use crate::server::Node;
 use crate::stalls::STUCK_TIME;
+use crate::standing::Standing;
 use crate::{Config, Store};
 
 /// Time that a drain waits for the first heartbeat of a new member.
@@ -62,9 +62,9 @@ impl Lifecycle for FileLifecycle {
     async fn health(&self) -> Health {
         let mut health = Health::default();
         health.problems.extend(self.local_problem().await);
-        health.problems.extend(self.node.store.damage().problem(self.node.id.0));
+        health.problems.extend(self.node.disk.store().damage().problem(self.node.id.0));
         let id = self.node.id.0;
-        let access = self.node.on_disk(move |store| Ok(store.damage().access_problem(id)));
+        let access = self.node.disk.run(move |store| Ok(store.damage().access_problem(id)));
         health.problems.extend(access.await.ok().flatten());
         if let Ok(survey) = self.master.survey().await {
             add_unaccounted(&mut health, &self.master.unaccounted.list());
@@ -104,17 +104,17 @@ impl Lifecycle for FileLifecycle {
 
     async fn disk_usage(&self) -> DiskUsage {
         // Chunks on another disk take nothing from the other services.
-        if !self.node.store.shares_disk {
+        if !self.node.disk.store().shares_disk {
             return DiskUsage::default();
         }
-        let reported = || DiskUsage::new(self.node.standing.borrow().used_bytes, 0);
+        let reported = || DiskUsage::new(self.node.standing.get().used_bytes, 0);
         self.master.disk_usage(self.node.id).await.unwrap_or_else(reported)
     }
 
     async fn reclaim(&self) {
         // The leader empties the trash early when heartbeats report a full disk.
-        self.master.pressure.wants_space.fetch_or(self.node.store.shares_disk, Relaxed);
-        self.node.hurry_audit.notify_one();
+        self.master.pressure.wants_space.fetch_or(self.node.disk.store().shares_disk, Relaxed);
+        self.node.auditor.hurry();
     }
 
     async fn outside_ports(&self) -> Vec<AnnouncedPort> {
@@ -162,13 +162,13 @@ impl FileLifecycle {
     async fn local_problem(&self) -> Option<Problem> {
         let (node, dir) = (self.node.id.0, self.node.config.dir.clone());
         let place = format!("the chunk directory of node {node}, {},", dir.display());
-        let probe = self.node.on_disk(move |store| {
+        let probe = self.node.disk.run(move |store| {
             store.probe().map(|()| (store.space.is_full(), store.space.reserve.lacks_inodes(&dir)))
         });
         match probe.await {
             // The node reports that for all its volumes.
-            Err(_) if self.node.store.require_answering_disk().is_err() => None,
-            Err(fault) if self.node.store.is_unproven() => Some(Problem::error(
+            Err(_) if self.node.disk.store().require_answering_disk().is_err() => None,
+            Err(fault) if self.node.disk.store().is_unproven() => Some(Problem::error(
                 "chunk_directory_failed",
                 format!("{place} cannot be used: {fault}"),
                 "its chunks are kept; start the node with the data directory that belongs to them, \
@@ -179,7 +179,7 @@ impl FileLifecycle {
                 format!("{place} cannot be used: {fault}"),
                 "mount or replace the disk, and restart the node; its log names the command for a new disk",
             )),
-            Ok((false, _)) if self.node.is_at_capacity() => Some(Problem::warning(
+            Ok((false, _)) if self.node.standing.is_at_capacity() => Some(Problem::warning(
                 "chunk_disk_full",
                 format!("{place} takes no chunks: it has reached its capacity"),
                 "delete files, add a disk, or raise `capacity_bytes` in fs.toml",
@@ -201,7 +201,7 @@ impl FileLifecycle {
     }
 
     fn advice_on_full_disk(&self, lacks_inodes: bool) -> String {
-        let Standing { used_bytes, capacity_bytes, .. } = *self.node.standing.borrow();
+        let Standing { used_bytes, capacity_bytes, .. } = *self.node.standing.get();
         if lacks_inodes || used_bytes > capacity_bytes / 2 {
             return "delete files, abort open uploads or add a node; the trash is emptied by itself".into();
         }

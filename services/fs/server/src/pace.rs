@@ -6,18 +6,13 @@ use std::time::{Duration, Instant};
 
 use synod_consensus::Role;
 use synod_io::sync::lock;
-use synod_io::task::next_tick;
-use tokio::time::sleep;
 
 use crate::master::Master;
-use crate::server::Node;
 
 /// Interval between heartbeats on a quiet log. A leader doubts that a server runs after 1 s.
 pub(crate) const QUIET_HEARTBEAT: Duration = Duration::from_millis(500);
 /// Interval of the other tasks on a quiet log. A multiple, so that they wake with a heartbeat.
 pub(crate) const QUIET_PAUSE: Duration = QUIET_HEARTBEAT.saturating_mul(3);
-/// With a shorter `silence_ms`, the operator wants quick reactions, and no task slows down.
-const MIN_SILENCE_MS: u64 = 5_000;
 /// The log is quiet after a window with at most [`QUIET_ENTRIES`] entries.
 const WINDOW: Duration = Duration::from_secs(2);
 /// Enough for the leader's ticks, which go on while the trash holds a file.
@@ -46,34 +41,12 @@ impl Activity {
     }
 }
 
-impl Node {
-    /// Sleeps for `busy`. On a member with a quiet log, sleeps until the next multiple of `quiet`.
-    pub(crate) async fn pause(&self, busy: Duration, quiet: Duration) {
-        let master = self.local_master();
-        let Some(master) = master.filter(|_| self.config.policy().silence_ms >= MIN_SILENCE_MS)
-        else {
-            return sleep(busy).await;
-        };
-        let mut leaders = master.group.leader_changes();
-        leaders.mark_unchanged();
-        if !master.is_quiet() {
-            return sleep(busy).await;
-        }
-
-        // A new leader knows nothing about the servers until they report.
-        tokio::select! {
-            () = next_tick(quiet) => {}
-            Ok(()) = leaders.changed() => {}
-        }
-    }
-}
-
 impl Master {
     pub(crate) fn leads(&self) -> bool {
         self.group.status().log.role == Role::Leader
     }
 
-    fn is_quiet(&self) -> bool {
+    pub(crate) fn is_quiet(&self) -> bool {
         let log = self.group.status().log;
         lock(&self.activity).observe(log.applied.0, Instant::now()) && log.leader.is_some()
     }

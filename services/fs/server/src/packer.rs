@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use synod_consensus::Role;
-use synod_fs_client::Error;
+use synod_fs_client::{Client, Error};
 use synod_fs_namespace::inode::Op;
 use synod_fs_namespace::objects::ObjectOp;
 use synod_fs_namespace::packs::{Leftovers, PackOp, Plan, Source};
@@ -16,9 +16,10 @@ use synod_io::clock;
 use synod_io::task::spawn_blocking;
 
 use crate::master::Master;
+use crate::master_link::MasterLink;
 use crate::pace::QUIET_PAUSE;
 use crate::pressure::Pressure;
-use crate::server::Node;
+use crate::reader::Reader;
 use crate::space::Allowance;
 
 /// Pause after a round without work.
@@ -29,8 +30,18 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(3);
 /// Small files that are read at a time.
 const PARALLEL: usize = 16;
 
-impl Node {
-    pub(crate) async fn pack_small_files(self: Arc<Self>, master: Arc<Master>) {
+/// Moves bytes as a client does. A file that it cannot read stays where it is.
+pub(crate) struct Packer {
+    client: Client,
+    reader: Arc<Reader>,
+}
+
+impl Packer {
+    pub(crate) fn new(client: Client, reader: Arc<Reader>) -> Self {
+        Self { client, reader }
+    }
+
+    pub(crate) async fn run(self, master: Arc<Master>, link: MasterLink) {
         let (mut cursor, mut searched_at) = (InodeId(0), Instant::now());
         loop {
             let is_leader =
@@ -45,7 +56,7 @@ impl Node {
                 }
             }
             if !has_worked {
-                self.pause(PAUSE, QUIET_PAUSE).await;
+                link.pause(PAUSE, QUIET_PAUSE).await;
             }
         }
     }
@@ -118,7 +129,9 @@ impl Node {
         let reads = stream::iter(sources).map(|source| async move {
             match source {
                 Source::Logged(bytes) => Some(bytes),
-                Source::Stored(chunk) => self.read_source(&chunk, 0..chunk.length).await.ok(),
+                Source::Stored(chunk) => {
+                    self.reader.read_source(&chunk, 0..chunk.length).await.ok()
+                }
             }
         });
         let contents: Vec<Option<Bytes>> = reads.buffered(PARALLEL).collect().await;
@@ -148,7 +161,7 @@ impl Node {
 
     async fn unpack(&self, (pack, members): Leftovers) -> Result<(), Error> {
         let reads = stream::iter(members).map(|(handle, range)| {
-            let read = self.read_source(&pack, range);
+            let read = self.reader.read_source(&pack, range);
             async move { read.await.ok().map(|bytes| (handle, bytes)) }
         });
         let members: Vec<Option<_>> = reads.buffered(PARALLEL).collect().await;

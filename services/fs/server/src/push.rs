@@ -7,18 +7,20 @@
 //! Next: `rounds.rs`, which writes the buffered bytes.
 
 use std::io;
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use synod_codec::Hash;
 use synod_engine::NodeId;
 use synod_fs_client::wire::{Connection, Push, Request, TIMEOUT, fault, within};
 use synod_fs_core::Sizes;
 use synod_fs_core::server::Buffers;
-use synod_fs_namespace::chunks::{Fault, WriteError};
+use synod_fs_namespace::chunks::{Fault, Mutation, WriteError};
 use synod_io::sync::lock;
 
-use crate::buffer::Buffer;
-use crate::server::Node;
+use crate::buffer::{Buffer, BufferPool};
+use crate::master_link::MasterLink;
 
 /// The next server of the chain.
 struct Next {
@@ -31,9 +33,45 @@ fn blame(server: NodeId) -> impl Fn(io::Error) -> WriteError {
     move |error| WriteError::Server(server, fault(error))
 }
 
-impl Node {
-    pub(crate) async fn receive_push(&self, push: Push, from: &mut Connection) -> io::Result<()> {
-        let reserved = self.reserve(&push).await;
+/// The bytes that were pushed to one server.
+///
+/// - Their memory is bounded, and a push that finds none is refused.
+/// - Bytes are kept only if their checksum is right and the rest of the chain has them too.
+/// - One mutation uses them up. Without one, they expire.
+pub(crate) struct Pushes {
+    id: NodeId,
+    pool: Arc<BufferPool>,
+    buffers: Mutex<Buffers>,
+    started_at: Instant,
+}
+
+impl Pushes {
+    pub(crate) fn new(id: NodeId, max_bytes: usize) -> Self {
+        Self {
+            id,
+            pool: BufferPool::new(max_bytes),
+            buffers: Mutex::default(),
+            started_at: Instant::now(),
+        }
+    }
+
+    /// The edits of `mutation`, each with its bytes.
+    pub(crate) fn take_edits(&self, mutation: &Mutation) -> Result<Vec<(u32, Bytes)>, Fault> {
+        lock(&self.buffers).take_edits(mutation)
+    }
+
+    pub(crate) fn expire(&self) {
+        lock(&self.buffers).expire(self.now());
+        self.pool.expire(Instant::now());
+    }
+
+    pub(crate) async fn receive(
+        &self,
+        push: Push,
+        from: &mut Connection,
+        link: &MasterLink,
+    ) -> io::Result<()> {
+        let reserved = self.reserve(&push, link).await;
         from.send(&reserved.as_ref().map(|_| ())).await?;
         let Ok((mut buffer, mut next)) = reserved else { return Ok(()) };
 
@@ -59,40 +97,78 @@ impl Node {
         }
 
         if let (Some(next), Ok(())) = (next, &outcome) {
-            outcome = self.confirm(next).await;
+            outcome = next.confirm(link).await;
         }
         if outcome.is_ok() {
-            let bytes = self.buffering.share(buffer);
-            lock(&self.buffers).insert(push.buffer, bytes, self.now());
+            self.keep(push.buffer, buffer);
         }
         from.send(&outcome).await
     }
 
-    async fn reserve(&self, push: &Push) -> Result<(Buffer, Option<Next>), WriteError> {
+    fn keep(&self, name: u64, buffer: Buffer) {
+        let bytes = self.pool.share(buffer);
+        lock(&self.buffers).insert(name, bytes, self.now());
+    }
+
+    fn now(&self) -> synod_engine::Instant {
+        synod_engine::Instant::START + self.started_at.elapsed()
+    }
+
+    async fn reserve(
+        &self,
+        push: &Push,
+        link: &MasterLink,
+    ) -> Result<(Buffer, Option<Next>), WriteError> {
         let own = |fault| WriteError::Server(self.id, fault);
-        if self.is_out_of_service() {
+        if link.is_out_of_service() {
             return Err(own(Fault::Io("the node does not serve".into())));
         }
         Buffers::check(push.length, &push.onward, Sizes::REAL).map_err(own)?;
-        let buffer = self.buffering.take(push.length).ok_or_else(|| own(Fault::Busy))?;
+        let buffer = self.pool.take(push.length).ok_or_else(|| own(Fault::Busy))?;
         let Some((&server, onward)) = push.onward.split_first() else { return Ok((buffer, None)) };
         let push = Push { onward: onward.to_vec(), ..*push };
         let timeout = push.timeout();
         let announce = async {
-            let mut connection = self.client.links().connect(server).await?;
+            let mut connection = link.links().connect(server).await?;
             let reply: Result<(), WriteError> = connection.call(&Request::Push(push)).await?;
             Ok(reply.map(|()| connection))
         };
         let connection = within(timeout, announce).await.map_err(blame(server))??;
         Ok((buffer, Some(Next { server, connection, timeout })))
     }
+}
 
-    async fn confirm(
-        &self,
-        Next { server, mut connection, timeout }: Next,
-    ) -> Result<(), WriteError> {
+impl Next {
+    async fn confirm(self, link: &MasterLink) -> Result<(), WriteError> {
+        let Self { server, mut connection, timeout } = self;
         let reply = within(timeout, connection.receive()).await.map_err(blame(server))?;
-        self.client.links().release(server, connection);
+        link.links().release(server, connection);
         reply
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use synod_fs_namespace::chunks::{Payload, Stamp, Version};
+
+    use super::*;
+    use crate::journal::tests::empty;
+
+    /// The first write to chunk 1.
+    pub(crate) fn mutation(payload: Payload) -> Mutation {
+        let (base, stamp) = (empty(1), Stamp { version: Version(1), serial: 1, nonce: 7 });
+        Mutation { handle: base.handle, base, stamp, edits: vec![(0, payload)], verify: false }
+    }
+
+    #[test]
+    fn pushed_bytes_hold_their_memory_until_one_mutation_has_used_them() {
+        let pushes = Pushes::new(NodeId(1), 100);
+        pushes.keep(5, pushes.pool.take(100).unwrap());
+        assert!(pushes.pool.take(1).is_none());
+
+        let mutation = mutation(Payload::Pushed { buffer: 5, length: 100 });
+        assert_eq!(pushes.take_edits(&mutation).unwrap()[0].1.len(), 100);
+        assert_eq!(pushes.take_edits(&mutation), Err(Fault::Busy));
+        assert!(pushes.pool.take(100).is_some());
     }
 }

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
+use synod_fs_client::Client;
 use synod_fs_client::wire::Declined;
 use synod_fs_namespace::chunks::{Chunk, Handle};
 use synod_fs_namespace::disks::{Check, DiskQuery};
@@ -23,7 +24,6 @@ use tokio::time::sleep;
 
 use crate::master::Master;
 use crate::scan::Scan;
-use crate::server::Node;
 
 /// Pause between two rounds while there is damage.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -90,61 +90,58 @@ impl Salvage {
     }
 }
 
-impl Node {
-    pub(crate) async fn find_losses(self: Arc<Self>, master: Arc<Master>) {
-        let mut findings = BTreeMap::new();
-        loop {
-            if findings.is_empty() {
-                master.salvage.damage_reported.notified().await;
-            }
-            sleep(PAUSE).await;
+pub(crate) async fn find_losses(master: Arc<Master>, client: Client) {
+    let mut findings = BTreeMap::new();
+    loop {
+        if findings.is_empty() {
+            master.salvage.damage_reported.notified().await;
+        }
+        sleep(PAUSE).await;
 
-            let damaged = master.damaged_chunks().await;
-            let handles = Vec::from_iter(damaged.iter().map(|chunk| chunk.handle));
-            master.salvage.note_backlog(&handles);
-            findings = self.examine(damaged, findings).await;
-            let known =
-                findings.iter().filter_map(|(handle, found)| Some((*handle, found.lost.clone()?)));
-            *lock(&master.salvage.losses) = Arc::new(known.collect());
-            master.salvage.note_backlog(&handles);
+        let damaged = master.damaged_chunks().await;
+        let handles = Vec::from_iter(damaged.iter().map(|chunk| chunk.handle));
+        master.salvage.note_backlog(&handles);
+        findings = examine(&client, damaged, findings).await;
+        let known =
+            findings.iter().filter_map(|(handle, found)| Some((*handle, found.lost.clone()?)));
+        *lock(&master.salvage.losses) = Arc::new(known.collect());
+        master.salvage.note_backlog(&handles);
+    }
+}
+
+/// Returns the findings about the `damaged` chunks, after reading those that are due.
+async fn examine(
+    client: &Client,
+    damaged: Vec<Chunk>,
+    mut earlier: BTreeMap<Handle, Finding>,
+) -> BTreeMap<Handle, Finding> {
+    let started_at = Instant::now();
+    let mut findings = BTreeMap::new();
+    let mut due = Vec::new();
+    for chunk in damaged {
+        let finding = earlier.remove(&chunk.handle).filter(|found| found.chunk == chunk);
+        let recheck_at = finding.as_ref().map(|found| found.recheck_at);
+        findings.extend(finding.map(|found| (chunk.handle, found)));
+        if recheck_at <= Some(started_at) {
+            due.push((recheck_at, chunk));
         }
     }
+    // Chunks that were never read come first.
+    due.sort_by_key(|(recheck_at, _)| *recheck_at);
 
-    /// Returns the findings about the `damaged` chunks, after reading those that are due.
-    async fn examine(
-        &self,
-        damaged: Vec<Chunk>,
-        mut earlier: BTreeMap<Handle, Finding>,
-    ) -> BTreeMap<Handle, Finding> {
-        let started_at = Instant::now();
-        let mut findings = BTreeMap::new();
-        let mut due = Vec::new();
-        for chunk in damaged {
-            let finding = earlier.remove(&chunk.handle).filter(|found| found.chunk == chunk);
-            let recheck_at = finding.as_ref().map(|found| found.recheck_at);
-            findings.extend(finding.map(|found| (chunk.handle, found)));
-            if recheck_at <= Some(started_at) {
-                due.push((recheck_at, chunk));
-            }
-        }
-        // Chunks that were never read come first.
-        due.sort_by_key(|(recheck_at, _)| *recheck_at);
-
-        let due = stream::iter(due).take_while(|_| ready(started_at.elapsed() < ROUND_TIME));
-        let reads = due.map(|(_, chunk)| async move {
-            let lost = self.client.links().lost_ranges(None, &chunk).await.ok();
-            let recheck_at =
-                Instant::now() + if lost.is_some() { RECHECK_TIME } else { RETRY_TIME };
-            Finding { chunk, lost, recheck_at }
-        });
-        for mut finding in reads.buffer_unordered(PARALLEL).collect::<Vec<_>>().await {
-            // A holder that is slow for a moment does not bring lost bytes back.
-            let before = findings.remove(&finding.chunk.handle);
-            finding.lost = finding.lost.or(before.and_then(|before| before.lost));
-            findings.insert(finding.chunk.handle, finding);
-        }
-        findings
+    let due = stream::iter(due).take_while(|_| ready(started_at.elapsed() < ROUND_TIME));
+    let reads = due.map(|(_, chunk)| async move {
+        let lost = client.links().lost_ranges(None, &chunk).await.ok();
+        let recheck_at = Instant::now() + if lost.is_some() { RECHECK_TIME } else { RETRY_TIME };
+        Finding { chunk, lost, recheck_at }
+    });
+    for mut finding in reads.buffer_unordered(PARALLEL).collect::<Vec<_>>().await {
+        // A holder that is slow for a moment does not bring lost bytes back.
+        let before = findings.remove(&finding.chunk.handle);
+        finding.lost = finding.lost.or(before.and_then(|before| before.lost));
+        findings.insert(finding.chunk.handle, finding);
     }
+    findings
 }
 
 /// Refuses while lost chunks could be taken for readable ones. Both waits are limited, and the client

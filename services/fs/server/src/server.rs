@@ -1,34 +1,37 @@
-//! The state that the tasks of one chunk server share, and the start and stop of a member's.
+//! Composes a chunk server from its parts, and starts and stops that of a member.
 
-use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::routing::get;
-use serde::de::DeserializeOwned;
 use serde_json::json;
 use synod_engine::{ClusterId, NodeId};
-use synod_fs_client::threads::Threads;
-use synod_fs_client::wire::{ROUTE, Request, TIMEOUT};
-use synod_fs_client::{Client, Error, LocalReplicas, Options};
-use synod_fs_core::Sizes;
-use synod_fs_core::server::Buffers;
-use synod_fs_core::server::primaries::Primaries;
-use synod_fs_namespace::chunks::Fault;
-use synod_fs_namespace::{Answer, Namespace, Query};
+use synod_fs_client::wire::ROUTE;
+use synod_fs_client::{Client, LocalReplicas, Options};
+use synod_fs_namespace::{Namespace, Query};
 use synod_http::{JsonService, Needs};
-use synod_io::random;
-use synod_runtime::Unfit;
 use synod_tls::Connector;
-use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-use crate::buffer::BufferPool;
+use crate::audit::Auditor;
+use crate::background::{scrub, send_rosters};
+use crate::connections::Connections;
 use crate::console::{self, Console};
-use crate::heartbeat::Standing;
+use crate::damage::list_damage;
+use crate::disk_queue::DiskQueue;
+use crate::journal::keep_journal;
 use crate::master::Master;
-use crate::rounds::Waiter;
+use crate::master_link::MasterLink;
+use crate::owner::Owner;
+use crate::packer::Packer;
+use crate::push::Pushes;
+use crate::reader::Reader;
+use crate::rounds::Rounds;
+use crate::salvage::find_losses;
+use crate::standing::SharedStanding;
+use crate::turnover::watch_turnover;
 use crate::{Config, FileLifecycle, Store, connection};
 
 const MAX_CONNECTIONS: u32 = 1_024;
@@ -36,16 +39,8 @@ const MAX_CONNECTIONS: u32 = 1_024;
 const MAX_BUFFERED_BYTES: usize = 256 << 20;
 /// Bytes that have been read and are not sent yet. Further reads wait.
 const MAX_READING_BYTES: usize = 128 << 20;
-/// Bytes of chunks that are being fetched. Further fetches wait.
-const MAX_FETCHING_BYTES: usize = 128 << 20;
-/// Pages of listings that are being built. Further ones wait.
-const MAX_LISTINGS: usize = 8;
 /// Time allowed for in-flight requests when the node stops.
 const DRAIN: Duration = Duration::from_secs(1);
-/// Time after which a member that believes that it leads asks the others.
-const LOCAL_TIMEOUT: Duration = Duration::from_secs(3);
-/// Interval at which work that waits for the disk checks whether that hangs.
-const HANG_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The running file system of one member.
 pub(crate) struct FileServer {
@@ -54,40 +49,24 @@ pub(crate) struct FileServer {
     background: JoinSet<()>,
 }
 
-/// The way in which a chunk server reads the master's state.
-pub(crate) enum MasterAccess {
-    /// A member has a copy of the master.
-    Local(Arc<Master>),
-    /// A disk of a storage node asks the members.
-    Remote,
-}
-
 /// A chunk server: that of a member, or one disk of a storage node.
+///
+/// It passes requests to its parts, and reports their state in heartbeats. No part refers to it.
 pub(crate) struct Node {
     pub(crate) cluster: ClusterId,
     pub(crate) id: NodeId,
     pub(crate) address: String,
     pub(crate) config: Config,
-    pub(crate) master: MasterAccess,
     /// The connections to the leader and the other chunk servers.
     pub(crate) client: Client,
-    pub(crate) store: Arc<Store>,
-    pub(crate) buffers: Mutex<Buffers>,
-    pub(crate) primaries: Mutex<Primaries<Waiter>>,
-    pub(crate) connections: Arc<Semaphore>,
-    pub(crate) buffering: Arc<BufferPool>,
-    pub(crate) reading: Semaphore,
-    /// Like `reading`, for logged and composite chunks.
-    pub(crate) composing: Semaphore,
-    pub(crate) fetching: Semaphore,
-    disk_threads: Threads,
-    pub(crate) listing: Semaphore,
-    pub(crate) standing: watch::Sender<Standing>,
-    /// Ends the audit's current pause.
-    pub(crate) hurry_audit: Notify,
-    pub(crate) found_unaccounted: Notify,
-    pub(crate) stopping: watch::Sender<bool>,
-    started_at: Instant,
+    pub(crate) master: MasterLink,
+    pub(crate) disk: DiskQueue,
+    pub(crate) standing: SharedStanding,
+    pub(crate) connections: Connections,
+    pub(crate) pushes: Arc<Pushes>,
+    pub(crate) rounds: Arc<Rounds>,
+    pub(crate) reader: Arc<Reader>,
+    pub(crate) auditor: Arc<Auditor>,
 }
 
 impl FileServer {
@@ -100,17 +79,25 @@ impl FileServer {
         master: Master,
     ) -> Self {
         let master = Arc::new(master);
-        let (access, members) = (MasterAccess::Local(master.clone()), vec![address.clone()]);
-        let node = Node::new((cluster, id), address, config, Arc::new(store), access, members);
-        node.store.offer((cluster.0, id));
+        let members = vec![address.clone()];
+        let node = Node::new(
+            (cluster, id),
+            address,
+            config,
+            Arc::new(store),
+            Some(master.clone()),
+            members,
+        );
+        node.disk.store().offer((cluster.0, id));
         let mut background = JoinSet::new();
         node.spawn_tasks(&mut background);
         background.spawn(master.clone().raise_flags());
-        background.spawn(node.clone().send_rosters(master.clone()));
+        background.spawn(send_rosters(master.clone(), node.master.clone()));
         background.spawn(master.clone().watch_drains());
-        background.spawn(node.clone().watch_turnover(master.clone()));
-        background.spawn(node.clone().pack_small_files(master.clone()));
-        background.spawn(node.clone().find_losses(master.clone()));
+        background.spawn(watch_turnover(master.clone(), node.master.clone()));
+        let packer = Packer::new(node.client.clone(), node.reader.clone());
+        background.spawn(packer.run(master.clone(), node.master.clone()));
+        background.spawn(find_losses(master.clone(), node.client.clone()));
         background.spawn(crate::drafts::delete_abandoned(master.clone(), node.client.clone()));
         Self { node, master, background }
     }
@@ -155,12 +142,13 @@ impl FileServer {
 
 impl Node {
     /// A chunk server that others reach at `address`, and that finds the master through `members`.
+    /// A member has its own copy of the `master`.
     pub(crate) fn new(
         (cluster, id): (ClusterId, NodeId),
         address: String,
         config: Config,
         store: Arc<Store>,
-        master: MasterAccess,
+        master: Option<Arc<Master>>,
         members: Vec<String>,
     ) -> Arc<Self> {
         let mut options = Options::default();
@@ -170,136 +158,51 @@ impl Node {
         // A restore needs the heartbeats and the copies between servers. The routes that share this
         // client are refused before they use it.
         let connector = connector.for_restore();
+        let client = connector.sync_scope(|| Client::new(members, options));
+
+        let master = MasterLink::new(master, client.clone(), config.policy().silence_ms);
+        let disk = DiskQueue::new(store);
+        let standing = SharedStanding::new(config.capacity_bytes);
+        let pushes = Arc::new(Pushes::new(id, fit_memory(MAX_BUFFERED_BYTES)));
         Arc::new(Self {
+            connections: Connections::new(MAX_CONNECTIONS),
+            rounds: Rounds::new(id, disk.clone(), master.clone(), pushes.clone()),
+            reader: Reader::new(id, disk.clone(), master.clone(), fit_memory(MAX_READING_BYTES)),
+            auditor: Auditor::new(id, disk.clone(), master.clone(), standing.subscribe()),
             cluster,
             id,
-            client: connector.sync_scope(|| Client::new(members, options)),
             address,
             config,
+            client,
             master,
-            store,
-            buffers: Mutex::default(),
-            primaries: Mutex::new(Primaries::new(id, Sizes::REAL, random::u64())),
-            connections: Arc::new(Semaphore::new(MAX_CONNECTIONS as usize)),
-            buffering: BufferPool::new(fit_memory(MAX_BUFFERED_BYTES)),
-            reading: Semaphore::new(fit_memory(MAX_READING_BYTES)),
-            composing: Semaphore::new(fit_memory(MAX_READING_BYTES)),
-            fetching: Semaphore::new(MAX_FETCHING_BYTES),
-            disk_threads: Threads::default(),
-            listing: Semaphore::new(MAX_LISTINGS),
-            standing: watch::Sender::default(),
-            hurry_audit: Notify::new(),
-            found_unaccounted: Notify::new(),
-            stopping: watch::Sender::new(false),
-            started_at: Instant::now(),
+            disk,
+            standing,
+            pushes,
         })
     }
 
     pub(crate) fn spawn_tasks(self: &Arc<Self>, background: &mut JoinSet<()>) {
+        let owner = Owner { cluster: self.cluster, node: self.id };
         background.spawn(self.clone().send_heartbeats());
-        background.spawn(self.clone().audit());
-        background.spawn(self.clone().scrub());
-        background.spawn(self.clone().keep_journal());
-        background.spawn(self.clone().list_damage());
-        background.spawn(self.clone().report_unaccounted());
+        background.spawn(self.auditor.clone().audit());
+        background.spawn(scrub(owner, self.config.clone(), self.disk.clone(), self.master.clone()));
+        background.spawn(keep_journal(self.disk.clone()));
+        background.spawn(list_damage(self.config.dir.clone(), self.disk.clone()));
+        background.spawn(self.auditor.clone().report_unaccounted());
     }
 
     /// Closes the connections, and waits a bounded time for their requests.
     pub(crate) async fn finish_requests(&self) {
-        self.stopping.send_replace(true);
-        drop(timeout(DRAIN, self.connections.acquire_many(MAX_CONNECTIONS)).await);
+        drop(timeout(DRAIN, self.connections.close()).await);
 
         // The chunk files of a stopped server then need no journal. It has two halves.
-        let checkpoints = self.on_disk(|store| Ok(store.checkpoint() && store.checkpoint()));
+        let checkpoints = self.disk.run(|store| Ok(store.checkpoint() && store.checkpoint()));
         drop(timeout(DRAIN, checkpoints).await);
-    }
-
-    /// A member's copy of the master.
-    pub(crate) fn local_master(&self) -> Option<&Master> {
-        match &self.master {
-            MasterAccess::Local(master) => Some(master),
-            MasterAccess::Remote => None,
-        }
     }
 
     /// The leader's address, if that is known and not this server's.
     pub(crate) fn leader(&self) -> Option<String> {
-        self.local_master().map_or_else(|| self.standing.borrow().leader.clone(), Master::leader)
-    }
-
-    /// Sends a linearizable query to the master. Returns `None` if it gets no answer.
-    pub(crate) async fn query(&self, query: Query) -> Option<Answer> {
-        match &self.master {
-            MasterAccess::Local(master) if master.members() == 0 => None,
-            MasterAccess::Local(master) => master.query(query).await.ok()?.ok(),
-            MasterAccess::Remote => self.client.links().query(query, TIMEOUT).await.ok(),
-        }
-    }
-
-    /// Sends a request to the master. A member that leads tries `locally` first, which saves a
-    /// round trip. The request must be safe to repeat.
-    pub(crate) async fn ask_master<T: DeserializeOwned>(
-        &self,
-        request: &Request,
-        locally: impl Future<Output = Option<T>>,
-    ) -> Result<T, Error> {
-        let started_at = Instant::now();
-        if self.local_master().is_some_and(Master::leads)
-            && let Ok(Some(reply)) = timeout(LOCAL_TIMEOUT, locally).await
-        {
-            return Ok(reply);
-        }
-        self.client.links().master(request, TIMEOUT.saturating_sub(started_at.elapsed())).await
-    }
-
-    /// Whether a fault keeps new chunks off this server. A full one has its own limit, and must stay a
-    /// holder of the chunks that it has.
-    pub(crate) fn is_out_of_service(&self) -> bool {
-        let fault = self.local_master().and_then(|master| master.group.health().fault());
-        fault.is_some_and(|fault| fault != Unfit::OutOfRoom)
-    }
-
-    /// The time that the state machines see.
-    pub(crate) fn now(&self) -> synod_engine::Instant {
-        synod_engine::Instant::START + self.started_at.elapsed()
-    }
-
-    /// Does `work` on a thread that may block.
-    pub(crate) async fn on_disk<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(&Store) -> Result<T, Fault> + Send + 'static,
-    ) -> Result<T, Fault> {
-        self.on_disk_while(Store::require_answering_disk, work).await
-    }
-
-    /// Like [`on_disk`](Self::on_disk), for a read that a client waits for.
-    pub(crate) async fn read_on_disk<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(&Store) -> Result<T, Fault> + Send + 'static,
-    ) -> Result<T, Fault> {
-        self.on_disk_while(Store::require_readable_disk, work).await
-    }
-
-    /// Waits for `work` until `check` fails.
-    async fn on_disk_while<T: Send + 'static>(
-        &self,
-        check: fn(&Store) -> Result<(), Fault>,
-        work: impl FnOnce(&Store) -> Result<T, Fault> + Send + 'static,
-    ) -> Result<T, Fault> {
-        // Writers turn to other servers at once, also those whose work is under way.
-        let hung = async {
-            loop {
-                check(&self.store)?;
-                sleep(HANG_CHECK_INTERVAL).await;
-            }
-        };
-        let store = self.store.clone();
-        let done = async { self.disk_threads.run(move || work(&store)).await };
-        tokio::select! {
-            biased;
-            refused = hung => refused,
-            done = done => done.map_err(|error| Fault::Io(error.to_string()))?,
-        }
+        self.master.local().map_or_else(|| self.standing.get().leader.clone(), Master::leader)
     }
 }
 

@@ -13,8 +13,8 @@ use synod_io::sync::lock;
 
 use crate::heartbeat::HEARTBEAT;
 use crate::master::Master;
+use crate::master_link::MasterLink;
 use crate::pace::QUIET_HEARTBEAT;
-use crate::server::Node;
 
 const SESSIONS_PER_MS: usize = 1;
 /// Number of sessions beyond that rate from which new ones wait.
@@ -49,15 +49,13 @@ impl Turnover {
     }
 }
 
-impl Node {
-    /// Samples the table on every member, because each of them proposes commands.
-    pub(crate) async fn watch_turnover(self: Arc<Self>, master: Arc<Master>) {
-        loop {
-            if let Some(young_sessions) = master.group.look(Namespace::young_sessions).await {
-                lock(&master.turnover).observe(young_sessions, Instant::now());
-            }
-            self.pause(HEARTBEAT, QUIET_HEARTBEAT).await;
+/// Samples the table on every member, because each of them proposes commands.
+pub(crate) async fn watch_turnover(master: Arc<Master>, link: MasterLink) {
+    loop {
+        if let Some(young_sessions) = master.group.look(Namespace::young_sessions).await {
+            lock(&master.turnover).observe(young_sessions, Instant::now());
         }
+        link.pause(HEARTBEAT, QUIET_HEARTBEAT).await;
     }
 }
 

@@ -25,8 +25,8 @@ use super::join::{Greeting, JoinError};
 use super::visitor::Unrestricted;
 use super::{StorageOptions, pages};
 use crate::Config;
-use crate::heartbeat::{Rejection, Standing};
-use crate::server::{MasterAccess, Node};
+use crate::server::Node;
+use crate::standing::{Rejection, Standing};
 
 /// Time that a stopping disk waits for the master to record its restart.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -132,7 +132,7 @@ impl Disk {
             Ok(node) => node,
             Err(why) => return failed(why.to_string()),
         };
-        node.store.watch.start_probes();
+        node.disk.store().watch.start_probes();
         node.spawn_tasks(background);
         background.spawn(self.clone().record_mount(node.clone()));
         let (id, mut standing) = (node.id.0, node.standing.subscribe());
@@ -198,7 +198,7 @@ impl Disk {
                 let address = self.advertised(port, own_ip);
                 let (id, members) = self.join(greeting, &store, &address).await?;
                 let config = self.config.clone();
-                Ok(Node::new((cluster, id), address, config, store, MasterAccess::Remote, members))
+                Ok(Node::new((cluster, id), address, config, store, None, members))
             };
             match attempt.await {
                 Ok(node) => return Ok(node),
@@ -232,7 +232,7 @@ impl Disk {
 
 /// Announces a restart, so that the master delays repairs. A failed disk announces none.
 async fn announce_restart(node: &Node) {
-    if node.standing.borrow().fault.is_some() {
+    if node.standing.get().fault.is_some() {
         return;
     }
     let set = DiskCommand::Set(BTreeSet::from([node.id]), DiskState::Restarting);

@@ -73,7 +73,7 @@ async fn connect(
 /// The chunk server, if it is ready, and otherwise the reason.
 fn ready_node(disk: &Disk) -> Result<Arc<Node>, ErrorMessage> {
     let node = disk.node()?;
-    let standing = node.standing.borrow().clone();
+    let standing = node.standing.get().clone();
     match standing.fault {
         Some(fault) => Err(fault.into()),
         None if standing.accepted_at.is_some_and(|at| at.elapsed() < READY_TIMEOUT) => Ok(node),
@@ -107,14 +107,14 @@ async fn metrics(
             .expect("a string takes any text");
     };
     let node = disk.node().ok();
-    let standing = node.as_ref().map(|node| node.standing.borrow().clone());
+    let standing = node.as_ref().map(|node| node.standing.get().clone());
     let has_failed = disk.failure.get().is_some()
         || standing.as_ref().is_some_and(|standing| standing.fault.is_some());
     let help = "1 if the disk works and the leader accepts its reports.";
     gauge("synod_ready", help, ready_node(&disk).is_ok().into());
     gauge("synod_fs_disk_failed", "1 if the directory cannot be used.", has_failed.into());
     if let Some((node, standing)) = node.zip(standing) {
-        let (replicas, damaged) = node.store.inventory().counts();
+        let (replicas, damaged) = node.disk.store().inventory().counts();
         gauge("synod_fs_disk_id", "The id of the disk.", node.id.0);
         gauge("synod_fs_disk_capacity_bytes", "Bytes offered for chunks.", standing.capacity_bytes);
         gauge("synod_fs_disk_used_bytes", "Bytes of the chunks held.", standing.used_bytes);
