@@ -3,6 +3,7 @@
 //! All services are first [frozen](Freezer::freeze), in constant time. A separate thread then
 //! encodes them as fast as the client reads. [`mod@format`] defines the encoding.
 
+mod configured;
 pub mod external;
 pub mod format;
 
@@ -23,7 +24,7 @@ use hyper::body::Frame;
 use serde_json::{Map, Value, json};
 use synod_error::ErrorMessage;
 use synod_io::clock;
-use synod_lifecycle::{Health, ServiceHealth};
+use synod_lifecycle::Health;
 use synod_rights::{AUTH, BACKUP, Kind, Names, Need};
 use synod_runtime::{Freezer, Frozen};
 use tokio::sync::{Semaphore, mpsc};
@@ -31,7 +32,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::HttpServer;
 use crate::request::{RequestContext, refuse};
-use format::{Encoder, Held, LeftOut, Manifest, NodeSettings};
+pub(crate) use configured::Configured;
+use format::{Encoder, Held, LeftOut, Manifest};
 
 /// Maximum number of concurrent backups. Each keeps data in memory that is overwritten meanwhile.
 pub const MAX_CONCURRENT: usize = 2;
@@ -51,42 +53,6 @@ pub const PERMISSION: Need<'static> =
 
 /// Reports on a node's scheduled backups. It must not block.
 pub type ScheduleHealth = Box<dyn Fn() -> Health + Send + Sync>;
-
-/// The parts of backups that come from the node's configuration.
-pub(crate) struct Configured {
-    settings: NodeSettings,
-    restored_from: Option<String>,
-    schedule: Option<ScheduleHealth>,
-}
-
-impl HttpServer {
-    /// Adds the node's settings to its backups, the backup that it was restored from to its status,
-    /// and its schedule to its health. Call it before serving.
-    pub fn configure_backups(
-        &self,
-        settings: NodeSettings,
-        restored_from: Option<String>,
-        schedule: Option<ScheduleHealth>,
-    ) {
-        self.common.backups.get_or_init(|| Configured { settings, restored_from, schedule });
-    }
-
-    /// The report on scheduled backups, under the name that it has among the services.
-    pub(crate) fn backup_health(&self) -> Option<(String, ServiceHealth)> {
-        let schedule = self.common.backups.get()?.schedule.as_ref()?;
-        let mut report = ServiceHealth::default();
-        report.health = schedule();
-        Some((BACKUP.to_owned(), report))
-    }
-
-    pub(crate) fn restored_from(&self) -> Option<String> {
-        self.common.backups.get()?.restored_from.clone()
-    }
-
-    fn node_settings(&self) -> Option<&NodeSettings> {
-        Some(&self.common.backups.get()?.settings)
-    }
-}
 
 /// The writes that a backup must hold.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -126,7 +92,7 @@ impl Sources {
             Err((status, why)) => refuse(status, why),
         };
         let settings = async |Extension(context): Extension<RequestContext>| {
-            let page = json!(context.server.node_settings()).to_string();
+            let page = json!(context.server.common.backups.settings()).to_string();
             ([(CONTENT_TYPE, "application/json")], page)
         };
         Router::new().route("/backup", get(backup)).route("/backup/settings", get(settings))
@@ -217,7 +183,7 @@ impl Sources {
             let mut hosted = server.services();
             hosted.any(|(name, status)| name == left_out.name && status.log.members.is_empty())
         };
-        let members = server.services[0].service.status().log.members;
+        let members = server.services.first().service.status().log.members;
         Manifest {
             cluster: format!("{:016x}", server.common.cluster.0),
             node: server.common.node.0,
@@ -226,7 +192,7 @@ impl Sources {
             engine: self.engine.to_owned(),
             voters: members.quorum().iter().count() as u64,
             left_out: self.left_out.iter().filter(|service| !is_absent(service)).cloned().collect(),
-            settings: Vec::from_iter(server.node_settings().cloned()),
+            settings: Vec::from_iter(server.common.backups.settings().cloned()),
             ..Manifest::default()
         }
     }

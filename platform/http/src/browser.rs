@@ -22,6 +22,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use synod_tls::address::host;
 
+use crate::services::Services;
 use crate::{HttpServer, Origin, RequestContext, refuse};
 
 /// The paths that other sites may link to, besides those of the services' pages.
@@ -37,7 +38,7 @@ pub(crate) async fn guard(
 ) -> Response {
     let (server, headers, path) = (&context.server, request.headers(), context.uri.path());
     let is_get = [Method::GET, Method::HEAD].contains(request.method());
-    let page = server.page_at(path).filter(|_| is_get && context.uri.query().is_none());
+    let page = page_at(&server.services, path).filter(|_| is_get && context.uri.query().is_none());
     let is_link = is_get && (page.is_some() || LINKABLE.contains(&path));
     // Without `Sec-Fetch-Site`, a page can hide the origin of a `GET`. Only a backup has an effect.
     let is_hidden_backup =
@@ -48,7 +49,7 @@ pub(crate) async fn guard(
     }
     if let Some(name) = name_to_check(headers, &context.auth.origin)
         && !PROBES.contains(&path)
-        && !server.is_known_name(name)
+        && !is_known_name(server, name)
     {
         let why = format!(
             "browsers may not reach this node as {name}, because another site could own that name; \
@@ -119,24 +120,22 @@ fn name_to_check<'a>(headers: &'a HeaderMap, origin: &Origin) -> Option<&'a str>
     })
 }
 
-impl HttpServer {
-    /// The service whose page is at `/NAME` or `/NAME/`.
-    fn page_at(&self, path: &str) -> Option<&str> {
-        let name = path.strip_prefix('/')?;
-        let name = name.strip_suffix('/').unwrap_or(name);
-        let with_page = self.services.iter().filter(|hosted| hosted.page.is_some());
-        with_page.map(|hosted| hosted.service.name()).find(|service| *service == name)
-    }
+/// The service whose page is at `/NAME` or `/NAME/`.
+fn page_at<'a>(services: &'a Services, path: &str) -> Option<&'a str> {
+    let name = path.strip_prefix('/')?;
+    let name = name.strip_suffix('/').unwrap_or(name);
+    let hosted = services.find(name)?;
+    hosted.page.is_some().then(|| hosted.service.name())
+}
 
-    /// Whether no other site can own this host name.
-    fn is_known_name(&self, name: &str) -> bool {
-        let name = name.to_ascii_lowercase();
-        let is_same = |known: &str| known.eq_ignore_ascii_case(&name);
-        let configured = self.nodes.values().filter_map(|node| node.http.clone());
-        name.parse::<IpAddr>().is_ok()
-            || name == "localhost"
-            || name.ends_with(".localhost")
-            || self.console.hosts.iter().any(|known| is_same(known))
-            || configured.chain(self.http_addresses().into_values()).any(|at| is_same(host(&at)))
-    }
+/// Whether no other site can own this host name.
+fn is_known_name(server: &HttpServer, name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    let is_same = |known: &str| known.eq_ignore_ascii_case(&name);
+    let configured = server.nodes.values().filter_map(|node| node.http.clone());
+    name.parse::<IpAddr>().is_ok()
+        || name == "localhost"
+        || name.ends_with(".localhost")
+        || server.console.hosts.iter().any(|known| is_same(known))
+        || configured.chain(server.http_addresses().into_values()).any(|at| is_same(host(&at)))
 }

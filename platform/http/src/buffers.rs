@@ -23,7 +23,6 @@ use synod_runtime::budget::{Account, Budget, Resource};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use crate::{HttpServer, Origin};
 pub(crate) use pool::BufferPool;
 use pool::{STARVED_TICKS, Share, TICK, Usage};
 
@@ -72,18 +71,10 @@ pub struct BufferCharge {
     bytes: usize,
 }
 
-impl HttpServer {
-    /// Opens the account of a connection to `service`. Close the connection when it is
-    /// [evicted](Buffers::evicted).
-    #[must_use]
-    pub fn buffers_of(&self, service: &str, origin: &Origin) -> Buffers {
-        self.common.buffers.open(service, Connection::new(origin.address()))
-    }
-
-    /// Like [`buffers_of`](Self::buffers_of), for a connection that belongs to no service.
-    #[must_use]
-    pub fn buffers(&self, origin: &Origin) -> Buffers {
-        self.buffers_of(OPERATORS, origin)
+impl BufferPool {
+    /// Opens the first account of a connection from `address`.
+    pub(crate) fn connect(self: &Arc<Self>, service: &str, address: IpAddr) -> Buffers {
+        self.open(service, Connection::new(address))
     }
 }
 
@@ -98,7 +89,7 @@ impl Buffers {
     #[must_use]
     pub fn alone(limit_bytes: usize) -> Self {
         let pool = BufferPool::with_limit(Budget::default(), limit_bytes);
-        pool.open(OPERATORS, Connection::new([127, 0, 0, 1].into()))
+        pool.connect(OPERATORS, [127, 0, 0, 1].into())
     }
 
     /// Opens an account of the same connection in another service.

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::Response;
+use synod_engine::NodeId;
 use synod_lifecycle::Problem;
 use synod_runtime::{Comparison, Standing};
 use tokio::time::timeout;
@@ -45,21 +46,12 @@ pub(crate) async fn compare(
     json(&BTreeSet::from_iter(without_result))
 }
 
-impl HttpServer {
-    /// The comparisons of this node's replica of the service `name`.
-    #[must_use]
-    pub fn comparison(&self, name: &str) -> Option<Comparison> {
-        self.node_control()?.comparison(name)
-    }
-
-    /// The problems of the service `name`. One that differs from a majority is a fault of the service.
-    pub(crate) fn comparison_problems(&self, name: &str) -> Vec<Problem> {
-        let Some(comparison) = self.comparison(name) else { return Vec::new() };
-        let node = self.common.node.0;
-        let mut problems = Vec::new();
-        if let Standing::Disputed(others) = &comparison.standing {
-            let others = Vec::from_iter(others.iter().map(|other| format!("node {}", other.0)));
-            problems.push(Problem::error(
+/// The problems of one service. A replica that differs from a majority is a fault of the service.
+pub(crate) fn problems(comparison: &Comparison, NodeId(node): NodeId) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    if let Standing::Disputed(others) = &comparison.standing {
+        let others = Vec::from_iter(others.iter().map(|other| format!("node {}", other.0)));
+        problems.push(Problem::error(
                 "replicas_disputed",
                 format!(
                     "the replica of node {node} differs from that of {}, and no majority agrees",
@@ -68,21 +60,21 @@ impl HttpServer {
                 "nothing is replaced, and all nodes keep serving; restart these nodes one at a time, and \
                  start the members that are down; if the alarm stays, see the manual under \"Replicas that differ\"",
             ));
-        }
+    }
 
-        if let Some(why) = comparison.keep_failure() {
-            problems.push(Problem::error(
+    if let Some(why) = comparison.keep_failure() {
+        problems.push(Problem::error(
                 "replica_not_kept",
                 format!("node {node} must keep its replica before it takes another, and cannot: {why}"),
                 "the node neither catches up by a snapshot nor replaces the replica; move the files in \
                  blobs/kept to another disk, or make room for one snapshot; it then goes on by itself",
             ));
-        }
+    }
 
-        let kept = comparison.kept_states();
-        if !kept.is_empty() {
-            let files = Vec::from_iter(kept.iter().map(|path| path.display().to_string()));
-            problems.push(Problem::error(
+    let kept = comparison.kept_states();
+    if !kept.is_empty() {
+        let files = Vec::from_iter(kept.iter().map(|path| path.display().to_string()));
+        problems.push(Problem::error(
                 "replica_replaced",
                 format!(
                     "node {node} has given up a replica that differed or was in dispute, and keeps it in {}",
@@ -91,7 +83,6 @@ impl HttpServer {
                 "one side has served wrong values; check the machines' memory; if the kept state may be \
                  the right one, save it with `synod backup --from DIR --kept FILE`; moving FILE out of its folder ends this alarm",
             ));
-        }
-        problems
     }
+    problems
 }

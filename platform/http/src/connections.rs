@@ -15,9 +15,9 @@ use synod_tls::Connector;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use crate::HttpServer;
-use crate::pages::{Member, list_members};
+use crate::pages::Member;
 use crate::ports::AnnouncedPort;
+use crate::services::Services;
 
 /// Long enough for TCP to repeat one lost handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -51,39 +51,40 @@ pub struct Unreachable {
 /// A port, and the member that has it. `None` stands for a process outside the members.
 pub type PublishedPort = (Option<u64>, AnnouncedPort);
 
-impl HttpServer {
-    pub(crate) async fn probe_connections(&self) -> Vec<Unreachable> {
-        let mut others = list_members(self);
-        others.retain(|member| member.node != self.common.node.0);
-        let members = join_all(others.into_iter().map(probe_member));
-        let outside = async { probe_ports(self.outside_ports().await).await };
-        let (members, outside) = join(members, outside).await;
-        members.into_iter().flatten().chain(outside).collect()
-    }
+pub(crate) async fn probe_connections(
+    others: Vec<Member>,
+    services: &Services,
+) -> Vec<Unreachable> {
+    let members = join_all(others.into_iter().map(probe_member));
+    let outside = async { probe_ports(outside_ports(services).await).await };
+    let (members, outside) = join(members, outside).await;
+    members.into_iter().flatten().chain(outside).collect()
+}
 
-    /// The ports of this node, and those outside the members that it knows, to which clients connect.
-    pub(crate) async fn ports_for_clients(&self) -> Vec<PublishedPort> {
-        let mut ports = self.outside_ports().await;
-        let own = list_members(self).into_iter().find(|member| member.node == self.common.node.0);
-        if let Some(Member { node, client, http, ports: of_services, .. }) = own {
-            let shared = [("client", client), ("http", http)].into_iter();
-            let shared = shared.filter_map(|(name, address)| {
-                Some(AnnouncedPort::for_nodes(name, address?).also_for_clients().with_tls())
-            });
-            ports.extend(shared.chain(of_services).map(|port| (Some(node), port)));
-        }
-        ports.retain(|(_, port)| port.has_clients);
-        ports
+/// The ports of this node, and those outside the members that it knows, to which clients connect.
+pub(crate) async fn ports_for_clients(
+    own: Option<Member>,
+    services: &Services,
+) -> Vec<PublishedPort> {
+    let mut ports = outside_ports(services).await;
+    if let Some(Member { node, client, http, ports: of_services, .. }) = own {
+        let shared = [("client", client), ("http", http)].into_iter();
+        let shared = shared.filter_map(|(name, address)| {
+            Some(AnnouncedPort::for_nodes(name, address?).also_for_clients().with_tls())
+        });
+        ports.extend(shared.chain(of_services).map(|port| (Some(node), port)));
     }
+    ports.retain(|(_, port)| port.has_clients);
+    ports
+}
 
-    async fn outside_ports(&self) -> Vec<PublishedPort> {
-        // A service that does not answer is reported by the check of its health.
-        let lists = Vec::from_iter(
-            self.present().map(|hosted| timeout(CONNECT_TIMEOUT, hosted.lifecycle.outside_ports())),
-        );
-        let lists = join_all(lists).await;
-        lists.into_iter().flatten().flatten().map(|port| (None, port)).collect()
-    }
+async fn outside_ports(services: &Services) -> Vec<PublishedPort> {
+    // A service that does not answer is reported by the check of its health.
+    let lists = Vec::from_iter(
+        services.present().map(|hosted| timeout(CONNECT_TIMEOUT, hosted.lifecycle.outside_ports())),
+    );
+    let lists = join_all(lists).await;
+    lists.into_iter().flatten().flatten().map(|port| (None, port)).collect()
 }
 
 /// Connects to each address once, with the current connector's TLS. Returns the failures.

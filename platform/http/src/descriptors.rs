@@ -3,7 +3,6 @@
 //! A connection needs a slot of its port, and a descriptor from the share of its service. The
 //! limits of the ports may therefore add up to more than the process has.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -12,7 +11,7 @@ use rustix::process::{Rlimit, getrlimit, setrlimit};
 use synod_runtime::budget::Resource::Connections;
 use synod_runtime::budget::{Account, Budget};
 
-use crate::{ConnectionSlots, HttpServer};
+use crate::ConnectionSlots;
 
 /// The usual ceiling of Linux on the open files of a process.
 const MAX_FILES: u64 = 1 << 20;
@@ -39,14 +38,6 @@ pub(crate) struct PortShare {
 /// Descriptors that count towards a service until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Descriptors(Account, u64);
-
-impl HttpServer {
-    /// Makes the connections in `slots` take their descriptors from the share of `service`. A client
-    /// that gets none is treated like one that gets no slot. Call it before the port accepts.
-    pub fn share_descriptors(&self, service: &str, slots: &Arc<ConnectionSlots>) {
-        self.common.descriptors.add_port(service, slots, 1);
-    }
-}
 
 impl DescriptorPool {
     /// Raises the limit on open files as far as the system allows, and sets the budget from it.

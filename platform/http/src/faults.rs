@@ -13,17 +13,7 @@ use synod_lifecycle::Problem;
 use synod_runtime::{Health, Unfit};
 
 use crate::revocable::{end_body_at, interrupted};
-use crate::{Hosted, HttpServer, refuse};
-
-impl HttpServer {
-    /// The verdict on the service `name`, for its front ends. It is always fit if there is no such
-    /// service.
-    #[must_use]
-    pub fn health_of(&self, name: &str) -> Health {
-        let hosted = self.services.iter().find(|hosted| hosted.service.name() == name);
-        hosted.map(Hosted::health).unwrap_or_default()
-    }
-}
+use crate::{Hosted, refuse};
 
 impl Hosted {
     pub(crate) fn health(&self) -> Health {

@@ -5,12 +5,11 @@
 //! |---|---|
 //! | HTTP, and upgraded connections | the caller names its cluster or founding, and `guard_cluster` or `guard` compares it |
 //! | the client's protocol | the server names its founding, and the caller compares it |
-//! | a service's own links at the peer port | [`HttpServer::shares_founding_with`] |
+//! | a service's own links at the peer port | [`HttpServer::shares_founding_with`](crate::HttpServer::shares_founding_with) |
 //!
 //! A caller takes both ids from its [`Connector`](synod_tls::Connector).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::pending;
 use std::time::Duration;
 
 use axum::extract::{Request, State};
@@ -21,10 +20,10 @@ use synod_engine::{ClusterId, FoundingId, NodeId};
 use synod_lifecycle::{NodeHealth, Problem};
 use synod_net::http::{UNCHANGED, founding as header};
 use synod_rights::CLUSTER;
-use synod_runtime::{Founding, NodeControl};
+use synod_runtime::Founding;
 use tokio::time::{sleep, timeout};
 
-use crate::{HttpServer, refuse};
+use crate::refuse;
 
 /// The kind of problem of an empty node that must not found a cluster.
 pub const BLOCKED: &str = "founding_blocked";
@@ -79,81 +78,51 @@ pub(crate) async fn guard(
     response
 }
 
-impl HttpServer {
-    pub(crate) fn founding(&self) -> Option<Founding> {
-        self.node_control().map(NodeControl::founding)
-    }
-
-    /// The id of the node's founding, as operators see it.
-    #[must_use]
-    pub fn founding_name(&self) -> Option<String> {
-        Some(self.founding()?.id()?.to_string())
-    }
-
-    /// Completes when an upgrade gives the cluster its founding id, and never if it has one. A link
-    /// to an agent ends then, because the agent learns the id only when it connects.
-    pub fn founding_named(&self) -> impl Future<Output = FoundingId> + Send + use<> {
-        let unnamed = self.founding().filter(|founding| founding.id().is_none());
-        async move {
-            let Some(founding) = unnamed else { return pending().await };
-            founding.named().await
+/// Whether another node has this `founding`, which a peer session with it proves.
+pub(crate) async fn is_shared(founding: Option<Founding>, is_connected: impl Fn() -> bool) -> bool {
+    let is_unknown = |founding: Founding| !founding.is_pending() && founding.id().is_none();
+    let connected = async {
+        while !is_connected() {
+            sleep(SESSION_INTERVAL).await;
         }
-    }
+    };
+    founding.is_none_or(is_unknown) || timeout(SESSION_TIMEOUT, connected).await.is_ok()
+}
 
-    /// Whether a link from `node` may be served. The proof is a peer session with that node, whose
-    /// handshake has compared the foundings.
-    pub async fn shares_founding_with(&self, node: NodeId) -> bool {
-        let is_unknown = |founding: Founding| !founding.is_pending() && founding.id().is_none();
-        let connected = async {
-            while !self.connected_nodes().contains(&node) {
-                sleep(SESSION_INTERVAL).await;
-            }
-        };
-        self.founding().is_none_or(is_unknown) || timeout(SESSION_TIMEOUT, connected).await.is_ok()
-    }
+/// The reason why the node is not ready, if it has founded and joined nothing yet.
+pub(crate) fn unfinished(founding: Option<Founding>) -> Option<String> {
+    let founding = founding.filter(Founding::is_pending)?;
 
-    /// This node, and those with which it has a peer session.
-    fn connected_nodes(&self) -> Vec<NodeId> {
-        let peers = self.services[0].service.status().peers;
-        let connected = peers.iter().filter(|peer| peer.version.is_some());
-        connected.map(|peer| peer.node).chain([self.common.node]).collect()
-    }
+    // Anyone may read `/readyz`, so the obstacle's own text, with its path, is left out.
+    let why = match founding.obstacle() {
+        _ if founding.awaits_request() => {
+            "nobody has told it to found a cluster; if a volume is missing, put it back"
+        }
+        Some(_) => "the cluster exists already; if a volume is missing, put it back",
+        None => "it waits for a majority of the nodes",
+    };
+    Some(format!("founding: its directory is new, and {why}"))
+}
 
-    /// The reason why the node is not ready, if it has founded and joined nothing yet.
-    pub(crate) fn unfinished_founding(&self) -> Option<String> {
-        let founding = self.founding().filter(Founding::is_pending)?;
-
-        // Anyone may read `/readyz`, so the obstacle's own text, with its path, is left out.
-        let why = match founding.obstacle() {
-            _ if founding.awaits_request() => {
-                "nobody has told it to found a cluster; if a volume is missing, put it back"
-            }
-            Some(_) => "the cluster exists already; if a volume is missing, put it back",
-            None => "it waits for a majority of the nodes",
-        };
-        Some(format!("founding: its directory is new, and {why}"))
-    }
-
-    pub(crate) fn founding_problem(&self) -> Option<Problem> {
-        let founding = self.founding()?;
-        if founding.is_pending() {
-            let what = format!("node {} waits: {}", self.common.node.0, founding.obstacle()?);
-            let advice = if founding.awaits_request() {
-                "if the cluster has run before, put the volumes back. If it is new, repeat one \
+/// The problem of `node`, which has sessions with the `peers`.
+pub(crate) fn problem(founding: &Founding, node: NodeId, peers: Vec<NodeId>) -> Option<Problem> {
+    if founding.is_pending() {
+        let what = format!("node {} waits: {}", node.0, founding.obstacle()?);
+        let advice = if founding.awaits_request() {
+            "if the cluster has run before, put the volumes back. If it is new, repeat one \
                  node's command with --found. See docs/operate/three-machines.md"
-            } else {
-                "stop the node, put its volume back, and start it. Only if its data is lost for \
+        } else {
+            "stop the node, put its volume back, and start it. Only if its data is lost for \
                  good, follow \"Removing and replacing\" in docs/operate/members.md"
-            };
-            return Some(Problem::error(BLOCKED, what, advice));
-        }
-        let own = founding.id()?;
-
-        // A session is newer than an earlier answer of the same node.
-        let mut nodes = BTreeMap::from_iter(founding.foreign());
-        nodes.extend(self.connected_nodes().into_iter().map(|node| (node, own)));
-        split(nodes.into_iter().map(|(node, id)| (node, id.to_string())))
+        };
+        return Some(Problem::error(BLOCKED, what, advice));
     }
+    let own = founding.id()?;
+
+    // A session is newer than an earlier answer of the same node.
+    let mut nodes = BTreeMap::from_iter(founding.foreign());
+    nodes.extend(peers.into_iter().chain([node]).map(|node| (node, own)));
+    split(nodes.into_iter().map(|(node, id)| (node, id.to_string())))
 }
 
 /// If the reports come from several foundings, gives each the one problem that names them all. A

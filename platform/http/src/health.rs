@@ -1,7 +1,6 @@
 //! Puts each question of an operator command to the [`Lifecycle`](crate::Lifecycle) of every service.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
@@ -9,11 +8,12 @@ use synod_engine::NodeId;
 use synod_io::task::next_tick;
 use synod_lifecycle::{ClusterState, Departure, FeatureLevel, NodeHealth, Problem, ServiceHealth};
 use synod_rights::{CLUSTER, Kind, Names};
-use synod_runtime::{DiskReserve, NodeStatus, PeerVersion, Unfit};
+use synod_runtime::{NodeStatus, PeerVersion, Unfit};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::{Caller, Hosted, HttpServer};
+use crate::http::Common;
+use crate::{Caller, Hosted, HttpServer, comparisons, disk_health, founding, memory};
 
 /// Time that a service has for its health or for a departure.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -22,43 +22,7 @@ const FOLLOW_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval between calls of `follow` while the cluster's state does not change.
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The cluster and the disk around the services of a node.
-pub(crate) struct Environment {
-    cluster: watch::Receiver<ClusterState>,
-    /// The cluster's state, unless an earlier run has seen the end of a restore. A replay of the
-    /// log shows a finished restore as unfinished, and without a majority it gets no further.
-    pub(crate) restoring: Option<watch::Receiver<ClusterState>>,
-    pub(crate) reserve: DiskReserve,
-    pub(crate) dir: PathBuf,
-}
-
 impl HttpServer {
-    /// Connects the server to the cluster's state and to the node's disk. Call it before serving.
-    /// `is_restored` is set if an earlier run has seen the end of a restore.
-    pub fn attach(
-        &self,
-        cluster: watch::Receiver<ClusterState>,
-        is_restored: bool,
-        reserve: DiskReserve,
-        dir: PathBuf,
-    ) {
-        let restoring = (!is_restored).then(|| cluster.clone());
-        self.common.environment.get_or_init(|| Environment { cluster, restoring, reserve, dir });
-    }
-
-    /// The node's directory, once it is [attached](Self::attach).
-    #[must_use]
-    pub fn dir(&self) -> Option<&std::path::Path> {
-        Some(&self.common.environment.get()?.dir)
-    }
-
-    /// The cluster's state, as far as this node has applied it.
-    #[must_use]
-    pub fn cluster(&self) -> ClusterState {
-        let environment = self.common.environment.get();
-        environment.map(|environment| environment.cluster.borrow().clone()).unwrap_or_default()
-    }
-
     /// Whether every service is ready for clients or waits only for a restore, found out now.
     pub async fn is_ready(&self) -> bool {
         self.check_readiness_of(&|_| true).await.is_none()
@@ -69,9 +33,7 @@ impl HttpServer {
         let mut health = NodeHealth::default();
         (health.not_ready, health.services) =
             join(self.check_readiness(), self.service_health()).await;
-        let work =
-            synod_io::sync::lock(&self.common.starting).iter().find_map(std::sync::Weak::upgrade);
-        health.not_ready = health.not_ready.or(work.map(|work| work.to_string()));
+        health.not_ready = health.not_ready.or(self.common.front_ends.unfinished_work());
         health.founding = self.founding_name();
         health.cluster = self.cluster();
         for (name, service) in &mut health.services {
@@ -95,40 +57,44 @@ impl HttpServer {
             }
             (name.to_owned(), answer)
         };
-        join_all(self.present().map(ask).collect::<Vec<_>>()).await.into_iter().collect()
+        join_all(self.services.present().map(ask).collect::<Vec<_>>()).await.into_iter().collect()
     }
 
     /// Waits until every service is [prepared](crate::Lifecycle::prepare_stop) for the node's stop.
     pub async fn prepare_stop(&self) {
-        let waits = Vec::from_iter(self.present().map(|hosted| hosted.lifecycle.prepare_stop()));
+        let waits =
+            Vec::from_iter(self.services.present().map(|hosted| hosted.lifecycle.prepare_stop()));
         join_all(waits).await;
     }
 
     /// Makes every service follow the cluster's state, and give back space when the disk is full.
     /// Returns only if the server was not [attached](Self::attach).
     pub async fn run_lifecycles(&self) {
-        let Some(environment) = self.common.environment.get() else { return };
-        let run =
-            |hosted| join(self.follow(hosted, environment), self.watch_files(hosted, environment));
+        let Common { environment, usage, .. } = &*self.common;
+        let Some((changes, (reserve, dir))) = environment.changes().zip(environment.disk()) else {
+            return;
+        };
+        let run = |hosted| {
+            join(self.follow(hosted, changes.clone()), usage.watch_files(hosted, reserve, dir))
+        };
         join_all(self.services.iter().map(run)).await;
     }
 
-    async fn follow(&self, hosted: &Hosted, environment: &Environment) {
-        let mut changes = environment.cluster.clone();
+    async fn follow(&self, hosted: &Hosted, mut changes: watch::Receiver<ClusterState>) {
         // While the log is replayed, the state is one that the cluster has left behind. A stopped
         // store gets no further, and the other services must start with the last state that it knew.
         let is_final = || {
-            self.services[0].health().fault() == Some(Unfit::Stopped)
+            self.services.first().health().fault() == Some(Unfit::Stopped)
                 && self.cluster() != ClusterState::default()
         };
-        while !self.services[0].has_caught_up() && !is_final() {
+        while !self.services.first().has_caught_up() && !is_final() {
             sleep(FOLLOW_INTERVAL / 10).await;
         }
         // No service runs below this level. The wait fails only when the node stops.
         changes.wait_for(|cluster| cluster.level >= FeatureLevel::FOUNDING).await.ok();
         loop {
             let cluster = changes.borrow_and_update().clone();
-            if is_founded(hosted) {
+            if hosted.is_founded() {
                 timeout(FOLLOW_TIMEOUT, hosted.lifecycle.follow(&cluster)).await.ok();
             }
             tokio::select! {
@@ -139,6 +105,7 @@ impl HttpServer {
     }
 
     pub(crate) async fn service_health(&self) -> BTreeMap<String, ServiceHealth> {
+        let Common { node, environment, usage, rejoin, backups, .. } = &*self.common;
         let ask = async |hosted: &Hosted| {
             let (name, mut report) = (hosted.service.name(), ServiceHealth::default());
             let answers = join(hosted.lifecycle.health(), hosted.lifecycle.disk_usage());
@@ -146,7 +113,7 @@ impl HttpServer {
                 Ok(answers) => (report.health, report.disk) = answers,
                 Err(_) => report.health.problems.push(Problem::warning(
                     "no_report",
-                    format!("node {} did not report on this service in time", self.common.node.0),
+                    format!("node {} did not report on this service in time", node.0),
                     "ask again; if this persists, look at the node's load and its log",
                 )),
             }
@@ -154,26 +121,37 @@ impl HttpServer {
             if hosted.health().fault() == Some(Unfit::Gated) {
                 report.health.problems.clear();
             }
-            report.health.problems.extend(hosted.fault_problem(self.common.node));
+            report.health.problems.extend(hosted.fault_problem(*node));
             hosted.add_memory_gauge(&mut report.health);
-            self.add_usage(name, &mut report.health);
-            report.health.problems.extend(self.comparison_problems(name));
+            usage.add_gauges(name, &mut report.health);
+            if let Some(comparison) = self.comparison(name) {
+                report.health.problems.extend(comparisons::problems(&comparison, *node));
+            }
             (name.to_owned(), report)
         };
-        let reports = join_all(self.present().map(ask).collect::<Vec<_>>()).await;
+        let reports = join_all(self.services.present().map(ask).collect::<Vec<_>>()).await;
+
+        let first = self.services.first();
+        let mut problems = self.cluster_problems();
+        if let Some(founding) = self.services.founding() {
+            problems.extend(founding::problem(&founding, *node, self.services.connected_peers()));
+        }
+        problems.extend(rejoin.problem(*node));
+        problems.extend(memory::process_problem(*node));
+        if let Some(control) = self.node_control() {
+            problems.extend(disk_health::problems(control, *node, &first.health()));
+        }
+        problems.extend(self.security().exposure());
+        problems.extend(usage.problems(environment, first.service.status().disk));
+
         let mut own = ServiceHealth::default();
-        own.health.problems = self.cluster_problems();
-        own.health.problems.extend(self.founding_problem());
-        own.health.problems.extend(self.rejoin_problem());
-        own.health.problems.extend(self.process_problem());
-        own.health.problems.extend(self.disk_problems());
-        own.health.problems.extend(self.security().exposure());
-        self.add_usage(CLUSTER, &mut own.health);
-        reports.into_iter().chain([(CLUSTER.to_owned(), own)]).chain(self.backup_health()).collect()
+        own.health.problems = problems;
+        usage.add_gauges(CLUSTER, &mut own.health);
+        reports.into_iter().chain([(CLUSTER.to_owned(), own)]).chain(backups.health()).collect()
     }
 
     fn cluster_problems(&self) -> Vec<Problem> {
-        let (cluster, status) = (self.cluster(), self.services[0].service.status());
+        let (cluster, status) = (self.cluster(), self.services.first().service.status());
         let mut problems = Vec::new();
         let services = Vec::from_iter(self.unrestored()).join(", ");
         if !services.is_empty() {
@@ -211,7 +189,7 @@ impl HttpServer {
 
     /// The reason why the gate stays closed. A node that only catches up has no such problem.
     fn gate_problem(&self, cluster: &ClusterState, status: &NodeStatus) -> Option<Problem> {
-        let first = &self.services[0];
+        let first = self.services.first();
         let report = first.health().fault().filter(|fault| *fault == Unfit::Gated)?.report()?;
         if status.log.leader.is_some() && !first.has_caught_up() {
             return None;
@@ -227,16 +205,6 @@ impl HttpServer {
         }
         Some(Problem::error(report.kind, what, report.advice))
     }
-
-    pub(crate) fn disk_size_bytes(&self) -> Option<u64> {
-        let disk = rustix::fs::statvfs(&self.common.environment.get()?.dir).ok()?;
-        Some(disk.f_blocks.saturating_mul(disk.f_frsize))
-    }
-}
-
-/// A node that joins hosts every service, also those that its cluster does not have.
-pub(crate) fn is_founded(hosted: &Hosted) -> bool {
-    !hosted.service.status().log.members.is_empty()
 }
 
 /// Removes the names of files, keyspaces and apps unless `caller` may read all of the service.

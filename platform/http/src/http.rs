@@ -4,29 +4,29 @@
 //! then be evicted by a new one. Service requests may use at most seven eighths of the slots.
 //! Neither idle connections nor waiting requests can thus keep a health check out.
 //!
+//! The server only composes parts, none of which refers to it: `Services`, and the fields of `Common`.
+//! `interface` has the calls that pass to one part, and `health` those that ask all of them.
+//!
 //! Next: `pages`, the routes of every node; [`RequestContext`], the context of a service's requests.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::net::Ipv4Addr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::http::StatusCode;
 use axum::middleware::{from_fn, from_fn_with_state};
-use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use synod_engine::{ClusterId, NodeId};
-use synod_io::sync::lock;
 use synod_net::http::Client;
-use synod_runtime::NodeStatus;
+use synod_runtime::{MemoryQuota, NodeStatus};
 use synod_tls::Tls;
 use tokio::net::TcpListener;
 use tokio::runtime;
-use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::accept::{accept_passed, accept_shared};
@@ -34,16 +34,21 @@ use crate::admission::admit;
 use crate::bodies::reads_in_turn;
 use crate::buffers::{BufferPool, OPERATORS};
 use crate::descriptors::{DescriptorPool, PER_HTTP_CONNECTION};
-use crate::health::Environment;
-use crate::health_metrics::HealthMetrics;
-use crate::memory::MemoryMetrics;
-use crate::readiness::{Hosted, PROBE_TIMEOUT};
+use crate::environment::Environment;
+use crate::front_ends::FrontEnds;
+use crate::metrics::Metrics;
+use crate::readiness::Hosted;
+use crate::rejoin::Rejoin;
 use crate::request::{apply_timeout, limit_requests};
+use crate::request_limit::RequestLimit;
+use crate::run_state::RunState;
 use crate::security::Security;
+use crate::services::Services;
 use crate::serving::Http;
 use crate::sessions::Sessions;
 use crate::slots::{ConnectionSlots, SlotLimits};
-use crate::{AnnouncedPort, Page, SharedRoutes, browser, certificates, founding, machine, pages};
+use crate::usage::Usage;
+use crate::{Page, backup, browser, certificates, founding, machine, pages};
 
 /// Time that a new connection has to send a request before it can be evicted, in milliseconds.
 pub(crate) const MIN_IDLE_MS: u64 = 20;
@@ -112,47 +117,34 @@ pub struct ConsoleRoutes {
 #[derive(Clone)]
 pub struct HttpServer {
     pub(crate) common: Arc<Common>,
-    /// Never empty. The top-level log fields of `/status` describe the first.
-    pub(crate) services: Arc<Vec<Hosted>>,
+    pub(crate) services: Services,
     pub(crate) nodes: Arc<BTreeMap<NodeId, NodeAddresses>>,
     /// The routes that are for operators.
     operated: Router,
     pub(crate) console: Arc<ConsoleRoutes>,
 }
 
+/// The parts that all clones of a server share.
 pub(crate) struct Common {
     pub(crate) cluster: ClusterId,
     pub(crate) node: NodeId,
     pub(crate) limits: HttpLimits,
-    pub(crate) registry: Mutex<Registry>,
-    pub(crate) ready: Gauge,
-    pub(crate) backups: OnceLock<crate::backup::Configured>,
-    pub(crate) disk_size: Gauge,
-    pub(crate) health_metrics: HealthMetrics,
-    pub(crate) environment: OnceLock<Environment>,
     pub(crate) started: Instant,
+    pub(crate) run_state: RunState,
+    pub(crate) environment: Environment,
+    pub(crate) front_ends: FrontEnds,
     pub(crate) slots: Arc<ConnectionSlots>,
+    pub(crate) requests: RequestLimit,
     pub(crate) buffers: Arc<BufferPool>,
     pub(crate) descriptors: DescriptorPool,
-    /// The requests in flight. Each has a clone of its service's entry.
-    pub(crate) requests: Mutex<Vec<Arc<str>>>,
-    /// The routes of other protocols. They are weak, because they refer to this server.
-    pub(crate) shared_routes: Mutex<Vec<Weak<dyn SharedRoutes>>>,
-    /// The ports of this server's own listeners.
-    pub(crate) http_ports: Mutex<Vec<u16>>,
-    /// The ports of front ends that show no service of their own.
-    pub(crate) announced: Mutex<Vec<AnnouncedPort>>,
-    /// The work that front ends have begun at the start. It has ended when its text is dropped.
-    pub(crate) starting: Mutex<Vec<Weak<str>>>,
-    /// The last rejoin of the node.
-    pub(crate) rejoin: Mutex<Option<crate::rejoin::Progress>>,
+    pub(crate) usage: Usage,
+    pub(crate) metrics: Metrics,
+    pub(crate) backups: backup::Configured,
+    pub(crate) rejoin: Rejoin,
     security: Arc<Security>,
     pub(crate) sessions: Sessions,
     /// The client that forwards requests to leaders. Each request names its own caller.
     pub(crate) forwarder: OnceLock<Client>,
-    /// The thread that serves clients, once it does.
-    serving: OnceLock<runtime::Handle>,
-    stopping: watch::Sender<bool>,
 }
 
 impl HttpServer {
@@ -162,7 +154,7 @@ impl HttpServer {
         (cluster, node): (ClusterId, NodeId),
         limits: HttpLimits,
         first: Hosted,
-        mut registry: Registry,
+        registry: Registry,
     ) -> Self {
         let max = limits.max_connections;
         let slots = ConnectionSlots::new(SlotLimits {
@@ -171,54 +163,40 @@ impl HttpServer {
             patience_ms: 3 * EVICTION_GRACE.as_millis() as u64,
             silence_ms: SILENCE_MS,
         });
-        let ready = Gauge::default();
-        let help = "1 if the node passed its last readiness probe and knows of no problem since";
-        registry.register("synod_ready", help, ready.clone());
-        let help = "Connections and requests over HTTP that were refused because of a limit";
-        registry.register("synod_http_refused", help, slots.refused.clone());
-        let disk_size = Gauge::default();
-        let help = "Size of the file system that holds the node's directory";
-        registry.register("synod_disk_size_bytes", help, disk_size.clone());
-        registry.register_collector(Box::new(MemoryMetrics(first.service.memory())));
-        let health_metrics = HealthMetrics::default();
-        registry.register_collector(Box::new(health_metrics.clone()));
-        let quota_bytes = first.service.memory().map_or(usize::MAX, |quota| quota.limit_bytes());
-        let budget = first.service.memory().map(|quota| quota.account().budget().clone());
+        let quota = first.service.memory();
+        let quota_bytes = quota.as_ref().map_or(usize::MAX, MemoryQuota::limit_bytes);
+        let budget = quota.as_ref().map(|quota| quota.account().budget().clone());
+        let metrics = Metrics::new(registry, slots.refused.clone(), quota);
+        let usage = Usage::new(node, budget.clone());
         let budget = budget.unwrap_or_default();
-        let buffers = BufferPool::new(budget.clone(), quota_bytes, &mut registry);
+        let buffers =
+            metrics.register(|registry| BufferPool::new(budget.clone(), quota_bytes, registry));
         let descriptors = DescriptorPool::new(budget);
         descriptors.add_port(OPERATORS, &slots, PER_HTTP_CONNECTION);
         let common = Common {
             cluster,
             node,
             limits,
-            registry: Mutex::new(registry),
-            ready,
-            backups: OnceLock::new(),
-            disk_size,
-            health_metrics,
-            environment: OnceLock::new(),
             started: Instant::now(),
+            run_state: RunState::default(),
+            environment: Environment::default(),
+            front_ends: FrontEnds::default(),
+            requests: RequestLimit::new(slots.clone()),
             slots,
             buffers,
             descriptors,
-            requests: Mutex::default(),
-            shared_routes: Mutex::default(),
-            http_ports: Mutex::default(),
-            announced: Mutex::default(),
-            starting: Mutex::default(),
-            rejoin: Mutex::default(),
+            usage,
+            metrics,
+            backups: backup::Configured::default(),
+            rejoin: Rejoin::default(),
             security: Arc::default(),
             sessions: Sessions::new(cluster, node),
             forwarder: OnceLock::new(),
-            serving: OnceLock::new(),
-            stopping: watch::Sender::new(false),
         };
         common.security.add_service(&*first.service);
-        let services = Arc::new(vec![first]);
         Self {
             common: Arc::new(common),
-            services,
+            services: Services::new(first),
             nodes: Arc::default(),
             operated: machine::routes().merge(certificates::routes()),
             console: Arc::default(),
@@ -232,22 +210,8 @@ impl HttpServer {
             self.common.security.gate.get_or_init(|| gate);
         }
         self.common.security.add_service(&*service.service);
-        Arc::make_mut(&mut self.services).push(service);
+        self.services.add(service);
         self
-    }
-
-    /// Lists a port in this node's status.
-    pub fn announce(&self, port: AnnouncedPort) {
-        lock(&self.common.announced).push(port);
-    }
-
-    /// Makes `synod up` wait until the result is dropped, and shows `work` in the node's health. Probes
-    /// do not wait: the work may depend on an upgrade that waits for them.
-    #[must_use]
-    pub fn starting(&self, work: &str) -> Arc<str> {
-        let work = Arc::from(work);
-        lock(&self.common.starting).push(Arc::downgrade(&work));
-        work
     }
 
     /// Adds routes for operators, such as that of [backups](crate::backup). They have no timeout.
@@ -281,8 +245,7 @@ impl HttpServer {
     /// # Errors
     /// If the thread that reloads the files cannot be started.
     pub fn secure(&self, tls: Tls) -> io::Result<()> {
-        let mut registry = lock(&self.common.registry);
-        self.common.security.begin(tls, &mut registry)
+        self.common.metrics.register(|registry| self.common.security.begin(tls, registry))
     }
 
     /// The authentication state shared by all protocols of the node.
@@ -298,17 +261,7 @@ impl HttpServer {
 
     /// The name and console page of each service that the cluster has.
     pub fn pages(&self) -> impl Iterator<Item = (&str, Page)> {
-        self.present().filter_map(|hosted| Some((hosted.service.name(), hosted.page?)))
-    }
-
-    /// The services that count for readiness. Those without members are left out, since the cluster
-    /// may not have them.
-    pub(crate) fn present(&self) -> impl Iterator<Item = &Hosted> {
-        let first = self.services.first();
-        let others = self.services.iter().skip(1);
-        first
-            .into_iter()
-            .chain(others.filter(|hosted| !hosted.service.status().log.members.is_empty()))
+        self.services.present().filter_map(|hosted| Some((hosted.service.name(), hosted.page?)))
     }
 
     /// Sets the addresses of the nodes, for forwarding requests to the leader.
@@ -319,7 +272,7 @@ impl HttpServer {
 
     /// Registers the thread that serves clients. The node is healthy only while that thread responds.
     pub fn depends_on(&self, thread: runtime::Handle) {
-        self.common.serving.get_or_init(|| thread);
+        self.common.run_state.depend_on(thread);
     }
 
     /// Serves connections until the server is stopped.
@@ -333,7 +286,9 @@ impl HttpServer {
     /// The accept loop. It is boxed so that hyper's server is compiled and optimised in this crate,
     /// and not in each that awaits [`serve`](Self::serve).
     fn accept_all(&self, listener: TcpListener) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
-        lock(&self.common.http_ports).extend(listener.local_addr().map(|address| address.port()));
+        if let Ok(address) = listener.local_addr() {
+            self.common.run_state.add_port(address.port());
+        }
         let http = Http::new(self);
         Box::pin(accept_shared(listener, self.security().ports(), &self.common.slots, http))
     }
@@ -354,7 +309,7 @@ impl HttpServer {
 
     /// Stops serving. Waiting requests are answered at once. Others get a limited time to finish.
     pub async fn stop(&self) {
-        self.common.stopping.send_replace(true);
+        self.common.run_state.stop();
         let limit = Duration::from_millis(2 * self.common.limits.drain_ms);
         // Remaining connections are closed when the process exits.
         timeout(limit, self.common.slots.all_free()).await.ok();
@@ -362,18 +317,7 @@ impl HttpServer {
 
     /// Waits until the server is being stopped.
     pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
-        let mut stopping = self.common.stopping.subscribe();
-        async move {
-            // Without a sender there is no server, which is as good as stopped.
-            stopping.wait_for(|stopping| *stopping).await.ok();
-        }
-    }
-
-    /// Whether the thread that serves clients answers.
-    pub(crate) async fn serves(&self) -> bool {
-        // No thread is registered while the node starts.
-        let Some(thread) = self.common.serving.get() else { return true };
-        timeout(PROBE_TIMEOUT, thread.spawn(async {})).await.is_ok_and(|answer| answer.is_ok())
+        self.common.run_state.stopping()
     }
 
     pub(crate) fn routes(&self) -> Router {
@@ -382,9 +326,10 @@ impl HttpServer {
         routes = routes.merge(limited.route_layer(from_fn(limit_requests)));
         routes = routes.route_layer(from_fn_with_state(None, admit));
         routes = routes.merge(self.console.public.clone().layer(from_fn(apply_timeout)));
-        for hosted in &*self.services {
+        for hosted in self.services.iter() {
             let admission = from_fn_with_state(Some(hosted.service.clone()), admit);
-            let admission = (from_fn_with_state(self.founding(), founding::guard), admission);
+            let admission =
+                (from_fn_with_state(self.services.founding(), founding::guard), admission);
             let own = hosted.service.routes();
             if own.has_routes() {
                 let body = DefaultBodyLimit::max(self.common.limits.max_request_bytes);

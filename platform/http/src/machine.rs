@@ -11,8 +11,7 @@ use synod_io::clock::{self, History};
 use synod_net::http::{Client, Request, Timeouts};
 use synod_tls::Connector;
 
-use crate::HttpServer;
-use crate::pages::{Member, json, list_members};
+use crate::pages::{Member, json};
 
 const TIMEOUTS: Timeouts = Timeouts::new(Duration::from_secs(2), Duration::from_secs(5));
 const MAX_ANSWER_BYTES: usize = 64 << 10;
@@ -34,28 +33,25 @@ pub struct Machine {
     pub founds_when_empty: bool,
 }
 
-impl HttpServer {
-    /// The clocks of this node and of all members that answer; `None` if fewer than half do.
-    pub async fn clocks_of_members(&self) -> Option<History> {
-        let client = Client::new(Connector::current(), TIMEOUTS);
-        let ask = async |member: Member| {
-            let address = member.http.or(member.peer)?;
-            let response = client.send(&address, &Request::get("/machine")).await.ok()?;
-            let answer = response.success().await.ok()?.bytes(MAX_ANSWER_BYTES).await.ok()?;
-            serde_json::from_slice::<Machine>(&answer).ok()
-        };
-        let others = list_members(self).into_iter().filter(|member| member.node != self.ids().1.0);
-        let answers = join_all(others.map(ask)).await;
-        if answers.iter().flatten().count() < answers.len() / 2 {
-            return None;
-        }
-
-        let mut clocks = History::now();
-        for machine in answers.into_iter().flatten() {
-            clocks.merge(machine.clock);
-        }
-        Some(clocks)
+/// The clocks of this node and of the `others` that answer; `None` if fewer than half do.
+pub(crate) async fn clocks(others: Vec<Member>) -> Option<History> {
+    let client = Client::new(Connector::current(), TIMEOUTS);
+    let ask = async |member: Member| {
+        let address = member.http.or(member.peer)?;
+        let response = client.send(&address, &Request::get("/machine")).await.ok()?;
+        let answer = response.success().await.ok()?.bytes(MAX_ANSWER_BYTES).await.ok()?;
+        serde_json::from_slice::<Machine>(&answer).ok()
+    };
+    let answers = join_all(others.into_iter().map(ask)).await;
+    if answers.iter().flatten().count() < answers.len() / 2 {
+        return None;
     }
+
+    let mut clocks = History::now();
+    for machine in answers.into_iter().flatten() {
+        clocks.merge(machine.clock);
+    }
+    Some(clocks)
 }
 
 pub(crate) fn routes() -> Router {

@@ -8,11 +8,12 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
+use synod_engine::NodeId;
 use synod_io::{capacity, size};
 use synod_lifecycle::{Health, Problem};
 use synod_runtime::{MemoryQuota, QuotaExceeded};
 
-use crate::{Hosted, HttpServer, refuse};
+use crate::{Hosted, refuse};
 
 /// The part of the process's memory limit from which a node warns.
 const PROCESS_WARNING_PERCENT: usize = 90;
@@ -66,20 +67,18 @@ impl Hosted {
     }
 }
 
-impl HttpServer {
-    pub(crate) fn process_problem(&self) -> Option<Problem> {
-        let limit_bytes = capacity::own_memory_bytes();
-        let used_bytes = capacity::resident_bytes()?;
-        if used_bytes < limit_bytes / 100 * PROCESS_WARNING_PERCENT {
-            return None;
-        }
-
-        let what = format!(
-            "the process of node {} uses {} of its {} of memory",
-            self.common.node.0,
-            size::format(used_bytes as u64),
-            size::format(limit_bytes as u64),
-        );
-        Some(Problem::warning("memory_low", what, "give the node more memory, or delete data"))
+pub(crate) fn process_problem(node: NodeId) -> Option<Problem> {
+    let limit_bytes = capacity::own_memory_bytes();
+    let used_bytes = capacity::resident_bytes()?;
+    if used_bytes < limit_bytes / 100 * PROCESS_WARNING_PERCENT {
+        return None;
     }
+
+    let what = format!(
+        "the process of node {} uses {} of its {} of memory",
+        node.0,
+        size::format(used_bytes as u64),
+        size::format(limit_bytes as u64),
+    );
+    Some(Problem::warning("memory_low", what, "give the node more memory, or delete data"))
 }

@@ -22,14 +22,14 @@ use axum::{Extension, Router};
 use serde::Serialize;
 use serde_json::{Map, Value};
 use synod_consensus::Status;
-use synod_io::sync::{inspect, lock};
 use synod_runtime::{Disk, NodeStatus, Unfit};
 
-use crate::exposition::Format;
+use crate::connections::{ports_for_clients, probe_connections};
 use crate::http::HttpServer;
+use crate::metrics::Sample;
 use crate::ports::AnnouncedPort;
 use crate::readiness::Unready;
-use crate::{Caller, Hosted};
+use crate::{Caller, Hosted, founding};
 
 pub(crate) fn routes(server: &HttpServer) -> Router {
     Router::new()
@@ -69,14 +69,14 @@ async fn readyz(State(server): State<HttpServer>, headers: HeaderMap) -> (Status
             return (StatusCode::BAD_REQUEST, why.into());
         }
     };
-    let lacks_room = is_for_writes && server.services[0].service.status().disk == Disk::Low;
+    let lacks_room = is_for_writes && server.services.first().service.status().disk == Disk::Low;
     let low = lacks_room.then(|| "its disk is low: it refuses writes until there is room".into());
-    let is_hung = is_for_writes && server.services[0].health().is_disk_hung();
+    let is_hung = is_for_writes && server.services.first().health().is_disk_hung();
     let hung = is_hung.then(|| Unfit::DiskHung.to_string());
 
     // A load balancer would otherwise take all nodes away from the services that still work.
     let works = |hosted: &Hosted| !hosted.health().has_stopped_everywhere();
-    let is_any_working = server.present().any(works);
+    let is_any_working = server.services.present().any(works);
     let unready = server.check_readiness_of(&|hosted| works(hosted) || !is_any_working).await;
     match unready.or_else(|| server.unfinished_restore()).or(hung).or(low) {
         None => (StatusCode::OK, "ready\n".to_owned()),
@@ -92,11 +92,12 @@ async fn health(
 }
 
 async fn connections(State(server): State<HttpServer>) -> Response {
-    json(&server.probe_connections().await)
+    json(&probe_connections(server.other_members(), &server.services).await)
 }
 
 async fn addresses(State(server): State<HttpServer>) -> Response {
-    json(&server.ports_for_clients().await)
+    let own = list_members(&server).into_iter().find(|member| member.node == server.common.node.0);
+    json(&ports_for_clients(own, &server.services).await)
 }
 
 async fn metrics(State(server): State<HttpServer>, headers: HeaderMap) -> Response {
@@ -203,10 +204,10 @@ impl Log {
 
 async fn status(State(server): State<HttpServer>) -> Response {
     let why = server.check_readiness().await;
-    let first = &server.services[0].service;
+    let first = &server.services.first().service;
     let (twins, NodeStatus { incarnation, disk, peers, log, .. }) = (first.twins(), first.status());
     let unrestored = server.unrestored();
-    let own = server.present().map(|hosted| {
+    let own = server.services.present().map(|hosted| {
         let service = &hosted.service;
         let awaits_data = unrestored.contains(service.name());
         let why = hosted.unready().or(awaits_data.then_some(Unready::Unrestored));
@@ -243,7 +244,7 @@ async fn status(State(server): State<HttpServer>) -> Response {
         tls: server.security().state(),
         insecure: server.security().is_insecure(),
         unrestored: Vec::from_iter(unrestored.clone()),
-        restored_from: server.restored_from(),
+        restored_from: server.common.backups.restored_from(),
         pid: std::process::id(),
         version: env!("CARGO_PKG_VERSION"),
         uptime_ms: server.common.started.elapsed().as_millis() as u64,
@@ -256,7 +257,7 @@ async fn members(State(server): State<HttpServer>) -> Response {
 }
 
 pub(crate) fn list_members(server: &HttpServer) -> Vec<Member> {
-    let first = &server.services[0].service;
+    let first = &server.services.first().service;
     let log = first.status().log;
     let members = log.members.iter().map(|member| {
         let located = server.nodes.get(&member.node).cloned().unwrap_or_default();
@@ -275,8 +276,8 @@ pub(crate) fn list_members(server: &HttpServer) -> Vec<Member> {
             http: first.http_address(member.node).or(located.http),
             ports: match member.node == server.common.node {
                 true => {
-                    let of_services = server.present().flat_map(|hosted| (hosted.ports)());
-                    of_services.chain(lock(&server.common.announced).clone()).collect()
+                    let of_services = server.services.present().flat_map(|hosted| (hosted.ports)());
+                    of_services.chain(server.common.front_ends.ports()).collect()
                 }
                 false => Vec::new(),
             },
@@ -300,33 +301,27 @@ impl HttpServer {
     /// `headers` accept that, and otherwise in the older text format.
     pub async fn metrics_page(&self, headers: &HeaderMap) -> Response {
         // Without this, a node that gets no other readiness checks would never count as ready.
-        self.present().for_each(Hosted::ask_again);
-        let is_ready = self.present().all(|hosted| hosted.unready().is_none())
+        self.services.present().for_each(Hosted::ask_again);
+        let is_ready = self.services.present().all(|hosted| hosted.unready().is_none())
             && self.unfinished_restore().is_none();
-        self.common.ready.set(is_ready.into());
-        self.common.disk_size.set(self.disk_size_bytes().unwrap_or(0) as i64);
-        self.common.health_metrics.update(self.cluster().level, self.service_health().await);
-        let mut accepts =
-            headers.get_all(header::ACCEPT).iter().filter_map(|kinds| kinds.to_str().ok());
-        let format = match accepts.any(|kinds| kinds.contains("application/openmetrics-text")) {
-            true => Format::OpenMetrics,
-            false => Format::Plain,
+        let sample = Sample {
+            is_ready,
+            disk_size_bytes: self.common.environment.disk_size_bytes().unwrap_or(0),
+            level: self.cluster().level,
+            services: self.service_health().await,
         };
-        match inspect(lock(&self.common.registry), |registry| format.encode(registry)) {
-            Ok(page) => ([(header::CONTENT_TYPE, format.content_type())], page).into_response(),
-            Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
-        }
+        self.common.metrics.page(sample, headers)
     }
 
     /// Returns the reason why the node must get no requests, not even those that need no leader.
     async fn check_health(&self) -> Option<Unready> {
-        if !self.serves().await {
+        if !self.common.run_state.answers().await {
             return Some(Unready::Stuck);
         }
 
         // A liveness probe must not restart a node that joins. Such a node knows no members at
         // first, and then follows a leader through earlier memberships.
-        let first = &self.services[0].service;
+        let first = &self.services.first().service;
         let log = first.status().log;
         let may_be_joining = log.members.is_empty() || log.leader.is_some();
         (first.is_removed() && !may_be_joining).then_some(Unready::Unfit(Unfit::Removed))
@@ -340,7 +335,7 @@ impl HttpServer {
     /// The reason why the node is not ready, if one of its services waits for a restore.
     fn unfinished_restore(&self) -> Option<String> {
         let unrestored = self.unrestored();
-        let mut names = self.present().map(|hosted| hosted.service.name());
+        let mut names = self.services.present().map(|hosted| hosted.service.name());
         let name = names.find(|name| unrestored.contains(*name))?;
         Some(format!("{name}: {}", Unready::Unrestored))
     }
@@ -353,20 +348,15 @@ impl HttpServer {
         if let Some(why) = self.check_health().await {
             return Some(why.to_string());
         }
-        let mut reason = self.unfinished_founding().or_else(|| self.unfinished_rejoin());
-        let is_alone = self.present().count() == 1;
-        for hosted in self.present() {
-            if counts(hosted)
-                && let Some(why) = hosted.check_readiness().await
-            {
-                let name = hosted.service.name();
-                reason.get_or_insert(if is_alone {
-                    why.to_string()
-                } else {
-                    format!("{name}: {why}")
-                });
-            }
-        }
-        reason
+        let unfinished =
+            founding::unfinished(self.services.founding()).or_else(|| self.unfinished_rejoin());
+        // The services are probed in any case, so that their last known readiness stays recent.
+        unfinished.or(self.services.check_readiness(counts).await)
+    }
+
+    pub(crate) fn other_members(&self) -> Vec<Member> {
+        let mut others = list_members(self);
+        others.retain(|member| member.node != self.common.node.0);
+        others
     }
 }

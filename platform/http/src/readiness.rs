@@ -95,6 +95,11 @@ impl Hosted {
         Self { ports: Arc::new(ports), ..self }
     }
 
+    /// A node that joins hosts every service, also those that its cluster does not have.
+    pub(crate) fn is_founded(&self) -> bool {
+        !self.service.status().log.members.is_empty()
+    }
+
     /// Whether the service has answered a linearizable read since the node started.
     pub(crate) fn has_caught_up(&self) -> bool {
         self.readiness.0.borrow().has_answered

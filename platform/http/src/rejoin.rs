@@ -4,6 +4,7 @@
 //! with its reason, so that operators and other damaged nodes learn of it.
 
 use std::io;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use axum::Router;
@@ -19,7 +20,7 @@ use synod_tls::Connector;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use crate::{HttpServer, StandaloneServer};
+use crate::StandaloneServer;
 
 /// The header in which a damaged node names itself, as `CLUSTER/NODE` in decimal digits.
 const HEADER: &str = "synod-damaged";
@@ -49,24 +50,25 @@ pub struct DamagedNode {
     pub reason: String,
 }
 
-impl HttpServer {
-    /// Reports a rejoin in the node's health. The node is not ready until it is finished.
-    pub fn report_rejoin(&self, progress: Progress) {
-        *lock(&self.common.rejoin) = Some(progress);
+/// The last rejoin of a node. It is an error until it has finished, and then a warning for a day.
+#[derive(Default)]
+pub(crate) struct Rejoin(Mutex<Option<Progress>>);
+
+impl Rejoin {
+    pub(crate) fn report(&self, progress: Progress) {
+        *lock(&self.0) = Some(progress);
     }
 
     /// The reason why the node is not ready, while it rejoins. Its vote may not count yet, so an
     /// operator must not go on to stop another node.
-    #[must_use]
-    pub fn unfinished_rejoin(&self) -> Option<String> {
-        let is_unfinished = lock(&self.common.rejoin).as_ref()?.finished_at_s.is_none();
+    pub(crate) fn unfinished(&self) -> Option<String> {
+        let is_unfinished = lock(&self.0).as_ref()?.finished_at_s.is_none();
         is_unfinished
             .then(|| "rejoining: it found damage, and copies the data of the others".into())
     }
 
-    pub(crate) fn rejoin_problem(&self) -> Option<Problem> {
-        let Progress { cause, finished_at_s } = lock(&self.common.rejoin).clone()?;
-        let node = self.common.node.0;
+    pub(crate) fn problem(&self, NodeId(node): NodeId) -> Option<Problem> {
+        let Progress { cause, finished_at_s } = lock(&self.0).clone()?;
         match finished_at_s {
             None => Some(Problem::error(
                 "node_rejoining",
@@ -163,4 +165,21 @@ async fn find<'a>(addresses: impl Iterator<Item = &'a str>, header: &str) -> Vec
         Some(DamagedNode { cluster, node, reason: response.into_error().await.reason })
     };
     join_all(addresses.map(ask)).await.into_iter().flatten().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rejoin_is_an_error_and_then_a_warning_for_a_day() {
+        let rejoin = Rejoin::default();
+        let report = |finished_at_s| {
+            rejoin.report(Progress { cause: String::new(), finished_at_s });
+            (rejoin.unfinished().is_some(), rejoin.problem(NodeId(1)).map(|problem| problem.kind))
+        };
+        assert_eq!(report(None), (true, Some("node_rejoining".into())));
+        assert_eq!(report(Some(clock::now_s())), (false, Some("node_rejoined".into())));
+        assert_eq!(report(Some(clock::now_s() - WARNING_TIME_S)), (false, None));
+    }
 }

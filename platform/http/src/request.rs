@@ -10,13 +10,12 @@ use axum::http::{StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
-use synod_io::sync::lock;
 use tokio::time::{sleep, timeout};
 
 use crate::admission::ConnectionAuth;
 use crate::bodies::{charge_body, track};
 use crate::buffers::Buffers;
-use crate::http::{Common, HttpServer};
+use crate::http::HttpServer;
 use crate::slots::ConnectionSlot;
 
 /// The context of a request. Routes receive it as an `Extension`.
@@ -82,8 +81,8 @@ pub(crate) async fn limit_requests(
     next: Next,
 ) -> Response {
     let common = context.server.common.clone();
-    let Some(permit) = common.admit_request(&context.buffers) else {
-        return common.refuse_request();
+    let Some(permit) = common.requests.admit(context.buffers.account().name()) else {
+        return common.requests.refuse();
     };
     let in_flight = InFlight::new(context.slot.clone(), Some(permit));
     let cut_off = async {
@@ -101,32 +100,6 @@ pub(crate) async fn limit_requests(
         }
     };
     track(response, context.buffers, in_flight)
-}
-
-impl Common {
-    /// Counts a request to the service of `buffers` until the result is dropped.
-    pub(crate) fn admit_request(&self, buffers: &Buffers) -> Option<Arc<str>> {
-        let service = buffers.account().name();
-        let capacity = self.slots.capacity();
-        let mut services = lock(&self.requests);
-        let position = services.iter().position(|name| **name == *service).unwrap_or_else(|| {
-            services.push(service.into());
-            services.len() - 1
-        });
-
-        // A quarter of the slots is kept for probes. Services with few requests may use half of that,
-        // so that the waiting requests of one service do not lock out the others.
-        let count = |name| Arc::strong_count(name) - 1;
-        let own = &services[position];
-        let kept = if count(own) < capacity / 32 { capacity / 8 } else { capacity / 4 };
-        (services.iter().map(count).sum::<usize>() < capacity - kept).then(|| own.clone())
-    }
-
-    pub(crate) fn refuse_request(&self) -> Response {
-        self.slots.refused.inc();
-        let why = "too many requests are in flight (max_http_connections); nothing was changed; try again";
-        refuse(StatusCode::SERVICE_UNAVAILABLE, why)
-    }
 }
 
 /// Middleware that applies the request timeout.

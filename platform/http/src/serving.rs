@@ -73,7 +73,7 @@ impl Http {
         slot: Arc<ConnectionSlot>,
         shared_routes: Vec<Arc<dyn SharedRoutes>>,
     ) -> Connection {
-        let facts = self.server.describe(stream, &slot);
+        let facts = shared_routes::describe(&self.server, stream, &slot);
         Connection {
             http: self.clone(),
             auth: Arc::new(ConnectionAuth::new(facts.origin.clone())),
@@ -210,7 +210,8 @@ impl SharedProtocol for Http {
         // Without a free file descriptor the client is still served, with the short timeout.
         let downloads =
             Downloads::new(stream.socket(), Duration::from_millis(SILENCE_MS)).ok().map(Arc::new);
-        let mut connection = self.open(&stream, slot.clone(), self.server.shared_routes());
+        let mut connection =
+            self.open(&stream, slot.clone(), self.server.common.front_ends.routes());
         connection.downloads = downloads.clone();
         let ended = connection.serve(stream, self.idle_timeout()).await;
         if let Some(downloads) = downloads.filter(|_| ended == Ended::ByProtocol) {

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use axum::http::{Method, Request, Uri};
 use axum::response::Response;
 use hyper::body::Incoming;
-use synod_io::sync::lock;
 use synod_tls::Stream;
 
 use crate::bodies::{Counted, track};
@@ -52,24 +51,17 @@ pub struct HttpConnection {
     pub is_reserved: bool,
 }
 
-impl HttpServer {
-    /// Serves `routes` on the node's HTTP connections too, for as long as the caller keeps them.
-    pub fn share_routes(&self, routes: &Arc<dyn SharedRoutes>) {
-        lock(&self.common.shared_routes).push(Arc::downgrade(routes));
-    }
-
-    pub(crate) fn shared_routes(&self) -> Vec<Arc<dyn SharedRoutes>> {
-        lock(&self.common.shared_routes).iter().filter_map(std::sync::Weak::upgrade).collect()
-    }
-
-    pub(crate) fn describe(&self, stream: &Stream, slot: &ConnectionSlot) -> HttpConnection {
-        let origin = self.security().origin("http", stream);
-        let local = stream.socket().local_addr().ok();
-        let is_at_http_port =
-            local.is_some_and(|local| lock(&self.common.http_ports).contains(&local.port()));
-        let buffers = self.buffers(&origin);
-        HttpConnection { origin, buffers, local, is_at_http_port, is_reserved: slot.is_reserved() }
-    }
+pub(crate) fn describe(
+    server: &HttpServer,
+    stream: &Stream,
+    slot: &ConnectionSlot,
+) -> HttpConnection {
+    let origin = server.security().origin("http", stream);
+    let local = stream.socket().local_addr().ok();
+    let is_at_http_port =
+        local.is_some_and(|local| server.common.run_state.listens_at(local.port()));
+    let buffers = server.buffers(&origin);
+    HttpConnection { origin, buffers, local, is_at_http_port, is_reserved: slot.is_reserved() }
 }
 
 /// Answers a claimed request. The connection counts as busy until the response has ended.
@@ -90,8 +82,10 @@ pub(crate) async fn answer(
     // A call may last for ever. In the node's own slots it counts like any request to a service,
     // so that a part of them stays free for probes.
     let is_limited = slot.is_of(&server.common.slots) && request.method() != Method::GET;
-    let permit = match is_limited.then(|| server.common.admit_request(&connection.buffers)) {
-        Some(None) => return server.common.refuse_request(),
+    let permit = match is_limited
+        .then(|| server.common.requests.admit(connection.buffers.account().name()))
+    {
+        Some(None) => return server.common.requests.refuse(),
         permit => permit.flatten(),
     };
 

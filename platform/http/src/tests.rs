@@ -372,7 +372,7 @@ async fn waiting_requests_do_not_block_health_checks_and_end_when_the_node_stops
     let wait = || tokio::spawn(ask(at, "POST", "/tray/take", "{\"wait_ms\": 60000}"));
     let waiting = [wait(), wait(), wait()];
     let requests = &cluster.nodes[&1].http.common.requests;
-    while requests.lock().unwrap().iter().all(|service| Arc::strong_count(service) <= 3) {
+    while requests.in_flight() < 3 {
         sleep(Duration::from_millis(5)).await;
     }
     let (code, busy) = cluster.post(1, "/tray/size", Value::Null).await;

@@ -1,17 +1,19 @@
 //! Reports who uses the node's resources, and makes services give back disk space under pressure.
 
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join;
+use synod_engine::NodeId;
 use synod_io::size;
 use synod_io::task::next_tick;
 use synod_lifecycle::{Health, Problem};
 use synod_rights::CLUSTER;
-use synod_runtime::Disk;
 use synod_runtime::budget::{Account, Budget, Resource};
+use synod_runtime::{Disk, DiskReserve};
 
-use crate::health::{Environment, is_founded};
-use crate::{Hosted, HttpServer};
+use crate::Hosted;
+use crate::environment::Environment;
 
 /// Interval between reports of a service's files, and between attempts to reclaim space.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -30,16 +32,27 @@ const RESOURCES: [(Resource, &str, &str); 4] = [
     (Resource::Connections, "connections", ""),
 ];
 
-impl HttpServer {
+/// Reads the node's budget. Each account is reported once, by the service that owns it.
+pub(crate) struct Usage {
+    node: NodeId,
+    /// `None` if the first service is outside the memory quota. Nothing is reported then.
+    budget: Option<Budget>,
+}
+
+impl Usage {
+    pub(crate) fn new(node: NodeId, budget: Option<Budget>) -> Self {
+        Self { node, budget }
+    }
+
     /// The account of `service`. `None` for a front end, which uses that of another service.
     fn own_account(&self, service: &str) -> Option<Account> {
-        let budget = self.services[0].service.memory()?.account().budget().clone();
+        let budget = self.budget.as_ref()?;
         Some(budget.account(service)).filter(|account| account.name() == service)
     }
 
     /// Reports the size of a service's files to the budget, and has it reclaim space while the disk
     /// is full.
-    pub(crate) async fn watch_files(&self, hosted: &Hosted, environment: &Environment) {
+    pub(crate) async fn watch_files(&self, hosted: &Hosted, reserve: &DiskReserve, dir: &Path) {
         let report = async {
             let Some(account) = self.own_account(hosted.service.name()) else { return };
             loop {
@@ -51,8 +64,8 @@ impl HttpServer {
         let reclaim = async {
             loop {
                 next_tick(INTERVAL).await;
-                let room = environment.reserve.available(&environment.dir);
-                if is_founded(hosted) && room.is_ok_and(|bytes| bytes < FULL_BYTES) {
+                let room = reserve.available(dir);
+                if hosted.is_founded() && room.is_ok_and(|bytes| bytes < FULL_BYTES) {
                     hosted.lifecycle.reclaim().await;
                 }
             }
@@ -61,7 +74,7 @@ impl HttpServer {
     }
 
     /// Adds the figures of the service's account.
-    pub(crate) fn add_usage(&self, service: &str, health: &mut Health) {
+    pub(crate) fn add_gauges(&self, service: &str, health: &mut Health) {
         let Some(account) = self.own_account(service) else { return };
         let budget = account.budget();
         for (resource, name, unit) in RESOURCES {
@@ -93,10 +106,18 @@ impl HttpServer {
                 "Disk space that is held in advance.",
                 budget.held_bytes(),
             );
-            health.problems.extend(self.quota_problem(budget));
-            health.problems.extend(self.disk_problem(budget));
-            health.problems.extend(self.connections_problem(budget));
         }
+    }
+
+    /// The resources that run out. `disk` is the state that the log has found.
+    pub(crate) fn problems(&self, environment: &Environment, disk: Disk) -> Vec<Problem> {
+        let Some(account) = self.own_account(CLUSTER) else { return Vec::new() };
+        let budget = account.budget();
+        let of_disk = self.disk_problem(budget, environment, disk);
+        [self.quota_problem(budget), of_disk, self.connections_problem(budget)]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     fn quota_problem(&self, budget: &Budget) -> Option<Problem> {
@@ -110,7 +131,7 @@ impl HttpServer {
         let name = greedy.name();
         let what = format!(
             "node {} uses {} of its memory quota of {}, of which {name} has taken {}",
-            self.common.node.0,
+            self.node.0,
             size::format(used_bytes),
             size::format(budget.total(Resource::Memory)),
             size::format(greedy.used(Resource::Memory)),
@@ -125,8 +146,13 @@ impl HttpServer {
         })
     }
 
-    fn disk_problem(&self, budget: &Budget) -> Option<Problem> {
-        let Environment { reserve, dir, .. } = self.common.environment.get()?;
+    fn disk_problem(
+        &self,
+        budget: &Budget,
+        environment: &Environment,
+        disk: Disk,
+    ) -> Option<Problem> {
+        let (reserve, dir) = environment.disk()?;
         let error = reserve.check(dir, FULL_BYTES).err()?;
         let greedy = budget.greediest(Resource::Disk)?;
         let name = greedy.name();
@@ -135,7 +161,7 @@ impl HttpServer {
         // Deleting helps only if the service holds more than the disk lacks.
         let lacks_inodes = reserve.lacks_inodes(dir);
         let helps = greedy_bytes > FULL_BYTES && !lacks_inodes;
-        let node = self.common.node.0;
+        let node = self.node.0;
         let users = format!(
             "{name} has taken {}, and the log has {}",
             size::format(greedy_bytes),
@@ -148,7 +174,7 @@ impl HttpServer {
                 size::format(reserve.kept_bytes())
             ),
         };
-        Some(match self.services[0].service.status().disk {
+        Some(match disk {
             // Services stop above the reserve, so something else has taken the space.
             Disk::Low => Problem::error(
                 "disk_low",
@@ -182,7 +208,7 @@ impl HttpServer {
             "{name} has {} of the {} connections of node {}, and refuses new ones",
             greedy.used(resource),
             budget.total(resource),
-            self.common.node.0,
+            self.node.0,
         );
         let advice = format!(
             "close connections to {name}, or raise LimitNOFILE or `ulimit -n` and restart the node{}",
@@ -214,5 +240,22 @@ fn propose_shares(greedy: &Account, resource: Resource) -> String {
             "; to keep room for the others, set `shares = {{ {} }}` under `[limits]` on every node",
             shares.join(", ")
         ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_service_that_has_taken_all_connections_is_reported() {
+        let budget = Budget::default();
+        budget.set_total(Resource::Connections, 100);
+        let usage = Usage::new(NodeId(1), Some(budget.clone()));
+        let problems = || usage.problems(&Environment::default(), Disk::Ample);
+        assert!(problems().is_empty());
+
+        budget.account("kv").take(Resource::Connections, 100);
+        assert!(matches!(&problems()[..], [only] if only.kind == "connections_full"));
     }
 }
