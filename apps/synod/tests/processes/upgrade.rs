@@ -10,7 +10,7 @@ use crate::serving::get;
 
 /// The stopped cluster of release 0.1.1, at feature level 0, on free ports.
 fn old_cluster() -> Cluster {
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/../../released/218941b/stored.tar.xz");
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/../../released/0.1.1/stored.tar.xz");
     let dir = tempfile::tempdir().unwrap();
     let mut tar = Command::new("tar");
     tar.args(["xJf", archive, "--strip-components=1", "data"]).current_dir(dir.path());
