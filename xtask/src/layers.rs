@@ -27,7 +27,6 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("platform/hosted-logs", &["protocols/paxos", "protocols/raft", "protocols/zab"]),
     ("services/*/core", &["core/*", "protocols/gossip"]),
     ("services/cache/core", &["protocols/election"]),
-    ("services/queue/core", &["examples/queue"]),
     ("services/cache/keyspace", &["core/codec"]),
     ("services/cache/scripts", &["services/cache/keyspace"]),
     ("services/cache/durable", &["core/*", "services/cache/keyspace", "services/cache/scripts"]),

@@ -6,7 +6,11 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use synod_consensus::Index;
 
-use crate::{MAX_CLIENTS, Name, Response};
+use crate::{Name, Response};
+
+/// Maximum number of clients whose last request is remembered. Beyond it, the longest-idle client
+/// is evicted, and a request that it repeats is applied again.
+pub const MAX_CLIENTS: usize = 10_000;
 
 /// A queue, and the id of one of its clients.
 pub(crate) type Client = (Name, u64);

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! [`Queues`] is the state machine, and [`Watch`] the leader's duties, which end silent attempts and delays.
-//! `synod_queue` is a small version with one queue, which is easier to read first.
+//! `examples/queue` is a small version with one queue, which is easier to read first.
 //!
 //! Guarantees:
 //!
@@ -19,7 +19,7 @@
 //!    when the worker sent its request, unless that worker gives the task back.
 //! 4. A delayed task is not offered before its delay has passed. Once the replicated clock is started, a new
 //!    leader continues delays and silences. Before that, it starts them again.
-//! 5. The logs and snapshots of `synod_queue`, which releases up to 0.1.2 ran, fill the default queue.
+//! 5. The logs and snapshots of releases up to 0.1.2 fill the default queue.
 
 #![no_std]
 
@@ -37,9 +37,11 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 
+pub use clients::MAX_CLIENTS;
 pub use duties::{Timer, Watch};
-pub use message::{Action, Command, Failed, MAX_REASON_BYTES, Request, Response, State};
+pub use message::{
+    Action, Command, Done, Failed, MAX_REASON_BYTES, Offer, Push, Request, Response, State, Take,
+};
 pub use name::{InvalidName, Name};
 pub use query::{Answer, Listed, Query, Question, Summary};
-pub use state::{MAX_QUEUES, Queues};
-pub use synod_queue::{Done, MAX_CLIENTS, MAX_TASKS, Offer, Push, Take};
+pub use state::{MAX_QUEUES, MAX_TASKS, Queues};

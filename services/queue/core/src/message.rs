@@ -8,12 +8,60 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_consensus::Epoch;
 
-use crate::{Done, Name, Offer, Push, Take};
+use crate::Name;
 
 /// Maximum length of the reason for a failure. Servers refuse a longer one.
 pub const MAX_REASON_BYTES: usize = 1_000;
 
-/// An entry of the log. The first five variants are those of [`synod_queue::Command`].
+/// Adds a task.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Push {
+    /// The client's random id. `None` if the client never repeats a request.
+    #[serde(default)]
+    pub client: Option<u64>,
+    /// The request's sequence number. A repeated request keeps its number.
+    #[serde(default)]
+    pub number: u64,
+    /// The description of the task.
+    pub work: Arc<str>,
+}
+
+/// Asks for a task.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Take {
+    #[serde(default)]
+    pub client: Option<u64>,
+    #[serde(default)]
+    pub number: u64,
+    /// Time without a report after which the task is offered to another worker.
+    pub silence_ms: u64,
+}
+
+/// Reports that a task is done.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Done {
+    #[serde(default)]
+    pub client: Option<u64>,
+    #[serde(default)]
+    pub number: u64,
+    /// The attempt that finished the task.
+    pub attempt: u64,
+}
+
+/// A task that is assigned to a worker.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Offer {
+    /// The task's number, in order of arrival.
+    pub task: u64,
+    /// The attempt's number, unique among all offers.
+    pub attempt: u64,
+    /// The description of the task.
+    pub work: Arc<str>,
+    /// Time without a report after which the attempt expires.
+    pub silence_ms: u64,
+}
+
+/// An entry of the log. The first five variants are those of releases up to 0.1.2.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Command {
@@ -158,7 +206,7 @@ impl State {
     }
 }
 
-/// The result of a command. The first eight variants are those of [`synod_queue::Response`].
+/// The result of a command. The first eight variants are those of releases up to 0.1.2.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Response {

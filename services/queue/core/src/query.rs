@@ -49,7 +49,7 @@ pub enum Question {
     },
 }
 
-/// The result of a query. The first four variants are those of [`synod_queue::Answer`].
+/// The result of a query. The first four variants are those of releases up to 0.1.2.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Answer {

@@ -1,6 +1,6 @@
 //! The three formats of snapshots and backups.
 //!
-//! The *plain* format is that of `synod_queue`, and the *extended* one begins with a mark. The format is the
+//! The *plain* format is that of releases up to 0.1.2, and the *extended* one begins with a mark. The format is the
 //! only record of `is_extended`, which changes how a command is applied. A node that takes a snapshot before
 //! its log has started the clock, as while it catches up on an old log, must therefore write the plain one.
 //! Once the clock is started, the *clocked* format adds the clock and the starts of all timeouts to that.

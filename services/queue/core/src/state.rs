@@ -11,9 +11,11 @@ use synod_consensus::{Epoch, Index, RestoreError, StateMachine};
 use crate::clients::{Clients, Last};
 use crate::message::FREE_REASON_BYTES;
 use crate::tasks::{Address, QUEUE_BYTES, Task, Tasks};
-use crate::{Action, Answer, Command, Done, Failed, MAX_TASKS, Name, Offer, Push, Query};
+use crate::{Action, Answer, Command, Done, Failed, Name, Offer, Push, Query};
 use crate::{Request, Response, State, Take, snapshot};
 
+/// Maximum number of tasks in all queues.
+pub const MAX_TASKS: usize = 1_000_000;
 /// Maximum number of queues beside the default one.
 pub const MAX_QUEUES: usize = 1_000;
 /// The reason for the failure of an attempt that expired.
