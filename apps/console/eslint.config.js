@@ -6,7 +6,7 @@ import globals from "globals";
 const MARKUP = ["innerHTML", "outerHTML", "insertAdjacentHTML"];
 
 export default [
-  { ignores: ["apps/lab/web/console"] },
+  { ignores: ["lab/server/web/console"] },
   js.configs.recommended,
   {
     languageOptions: { globals: globals.browser },
@@ -20,6 +20,6 @@ export default [
       ],
     },
   },
-  { files: ["apps/{console,lab}/{tests,scripts}/**"], languageOptions: { globals: globals.node } },
+  { files: ["{apps/console,lab/server}/{tests,scripts}/**"], languageOptions: { globals: globals.node } },
   { files: ["{tests,benches}/*/*.cjs"], languageOptions: { globals: globals.node } },
 ];

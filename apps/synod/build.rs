@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// All sources that the program is made of, from the root of the repository.
-const SOURCES: [&str; 9] = [
+const SOURCES: [&str; 10] = [
     "Cargo.lock",
     "core",
     "protocols",
@@ -15,6 +15,7 @@ const SOURCES: [&str; 9] = [
     "drivers",
     "testkit",
     "platform",
+    "lab",
     "apps",
     "examples",
 ];

@@ -47,21 +47,29 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &["core/*", "drivers/tls", "platform/*", "services/OWN/*", "services/*/client"],
     ),
     ("services/kv/cli", &["drivers/runtime"]),
-    ("services/*/sim", &["core/*", "drivers/sim", "testkit/*", "services/OWN/core"]),
+    ("services/*/sim", &["core/*", "drivers/sim", "testkit/*", "lab/core", "services/OWN/core"]),
     ("services/fs/sim", &["protocols/raft", "services/fs/namespace"]),
     ("services/mapreduce/sim", &["protocols/raft"]),
     ("services/zookeeper/sim", &["platform/engines"]),
     ("services/kv/sim", &["platform/engines"]),
     ("testkit/*", &["core/*", "protocols/*", "drivers/sim", "drivers/explore", "testkit/*"]),
+    ("testkit/*", &["lab/core"]),
     ("testkit/harness", &["drivers/tls", "platform/engines"]),
     ("testkit/kit", &["drivers/wal", "platform/*"]),
+    ("lab/core", &["core/*", "drivers/sim", "drivers/explore", "testkit/*"]),
+    ("lab/protocols", &["core/*", "protocols/*", "drivers/sim", "testkit/*", "lab/core"]),
+    ("lab/systems", LIBRARIES),
+    ("lab/server", LIBRARIES),
+    ("lab/tester", LIBRARIES),
+    ("lab/cli", LIBRARIES),
+    ("lab/*", &["apps/catalogue"]),
     ("apps/*", LIBRARIES),
     ("apps/*", &["apps/catalogue"]),
-    ("apps/lab", &["apps/lab-systems"]),
-    ("apps/lab-cli", &["apps/course", "apps/lab", "apps/lab-systems"]),
+    ("lab/server", &["lab/systems"]),
+    ("lab/cli", &["lab/tester", "lab/server", "lab/systems"]),
     ("apps/ops", &["apps/host"]),
     ("apps/console", &["apps/ops"]),
-    ("apps/synod", &["apps/console", "apps/lab-cli", "apps/lab-systems", "apps/host", "apps/ops"]),
+    ("apps/synod", &["apps/console", "lab/cli", "lab/systems", "apps/host", "apps/ops"]),
     ("sdk", LIBRARIES),
     ("apps/synod", &["apps/demo"]),
     ("tests/smoke", &["apps/synod"]),
@@ -69,7 +77,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// Layers that depend on no service, whatever `ALLOWED` says, and not even in tests.
-const SERVICE_FREE: &[&str] = &["platform/*", "testkit/*"];
+const SERVICE_FREE: &[&str] = &["platform/*", "testkit/*", "lab/core", "lab/protocols"];
 
 /// The crates of services. The example is a service too.
 const SERVICES: &[&str] = &["services/*/*", "examples/*"];
@@ -101,6 +109,7 @@ const KIT: &[&str] = &[
     "drivers/sim",
     "platform/*",
     "testkit/*",
+    "lab/core",
     "services/OWN/*",
     "examples/OWN",
 ];
@@ -113,6 +122,8 @@ const LIBRARIES: &[&str] = &[
     "platform/*",
     "services/*/*",
     "testkit/*",
+    "lab/core",
+    "lab/protocols",
     "examples/*",
     "sdk",
 ];
@@ -229,8 +240,8 @@ fn name_of(home: &str) -> String {
     match home {
         "xtask" => "xtask".into(),
         "apps/synod" => "synod".into(),
-        // `synod-lab` is in `testkit/`.
-        "apps/lab" => "synod-lab-server".into(),
+        "lab/core" => "synod-lab".into(),
+        _ if matches("lab/*", home) => format!("synod-{}", home.replace('/', "-")),
         _ => {
             let path = home.split_once('/').map_or(home, |(_layer, path)| path);
             format!("synod-{}", path.replace('/', "-"))

@@ -34,7 +34,7 @@ pub fn build(root: &Path, site: &Path) -> Result<(), Box<dyn Error>> {
     let module = metadata.target_directory.join(TARGET).join("site/examples/wasm.wasm");
     fs::create_dir_all(site)?;
     fs::copy(module, site.join(MODULE))?;
-    copy_files(&root.join("apps/lab/web"), site)?;
+    copy_files(&root.join("lab/server/web"), site)?;
     // With this attribute, the page loads the module and calls no server.
     let index = fs::read_to_string(site.join("index.html"))?;
     let index = index.replacen("<html", &format!("<html data-module=\"{MODULE}\""), 1);

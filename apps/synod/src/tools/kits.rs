@@ -91,7 +91,7 @@ mod tests {
     fn the_static_site_has_the_lab_systems_of_all_services() {
         let declared: Vec<_> = listed(|kit| kit.lab).iter().map(|spec| spec.name).collect();
         let on_site: Vec<_> = synod_lab_systems::SERVICES.iter().map(|spec| spec.name).collect();
-        assert_eq!(declared, on_site, "update SERVICES in apps/lab-systems");
+        assert_eq!(declared, on_site, "update SERVICES in lab/systems");
     }
 
     #[test]

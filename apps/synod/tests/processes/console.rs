@@ -10,8 +10,8 @@ use std::process::Command;
 use crate::cluster::{Cluster, run, synod, until};
 use crate::manual::root;
 
-/// Runs `apps/APP/tests/run.js`, which starts its own servers.
-pub(crate) fn in_browser(app: &str, arguments: &[&str]) {
+/// Runs `FOLDER/tests/run.js`, which starts its own servers.
+pub(crate) fn in_browser(folder: &str, arguments: &[&str]) {
     let console = root().join("apps/console");
     let chromium = std::env::var("CHROMIUM").unwrap_or_else(|_| "/usr/bin/chromium".into());
     if !Path::new(&chromium).exists() {
@@ -21,7 +21,7 @@ pub(crate) fn in_browser(app: &str, arguments: &[&str]) {
         return synod_skip::skipped("run `npm install` in apps/console");
     }
     let mut node = Command::new("node");
-    node.current_dir(root().join("apps").join(app))
+    node.current_dir(root().join(folder))
         .env("SYNOD_PROGRAM", env!("CARGO_BIN_EXE_synod"));
     let ran = run(node.arg("tests/run.js").args(arguments));
     assert_eq!(ran.code, Some(0), "{}\n{}", ran.out, ran.err);
@@ -30,13 +30,13 @@ pub(crate) fn in_browser(app: &str, arguments: &[&str]) {
 #[test]
 #[ignore = "long: needs Chromium, for minutes"]
 fn every_page_works_in_a_browser_and_killed_nodes_turn_red() {
-    in_browser("console", &["open", "failures"]);
+    in_browser("apps/console", &["open", "failures"]);
 }
 
 #[test]
 #[ignore = "ci: needs Chromium"]
 fn a_browser_logs_in_and_has_the_permissions_of_its_user() {
-    in_browser("console", &["--secure", "secure"]);
+    in_browser("apps/console", &["--secure", "secure"]);
 }
 
 #[test]
@@ -45,13 +45,13 @@ fn a_browser_of_no_known_user_works_with_the_printed_links() {
     if synod_io::socket::own_uid() != 0 {
         return synod_skip::skipped("needs root");
     }
-    in_browser("console", &["outside"]);
+    in_browser("apps/console", &["outside"]);
 }
 
 #[test]
 #[ignore = "long: needs Chromium, for minutes"]
 fn the_details_of_forms_and_pages_work_in_a_browser_with_a_login() {
-    in_browser("console", &["--secure", "details"]);
+    in_browser("apps/console", &["--secure", "details"]);
 }
 
 /// Sends a request with a task for the queue as its body. Returns the whole response.

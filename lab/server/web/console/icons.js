@@ -1,0 +1,1 @@
+../../../../apps/console/web/icons.js

@@ -1,0 +1,27 @@
+// The file at which a reader of each system's code should start. `SYSTEM.txt` in this folder is a link to it,
+// so the page shows the code of its own version, also without a clone.
+
+export const SOURCES = new Map([
+  ["bully", "protocols/election/src/bully.rs"],
+  ["ring", "protocols/election/src/ring.rs"],
+  ["maximum", "protocols/election/src/maximum.rs"],
+  ["fle", "protocols/election/src/fle.rs"],
+  ["failover", "protocols/election/src/failover.rs"],
+  ["mongodb", "protocols/raft/src/elections.rs"],
+  ["raft", "protocols/raft/src/node.rs"],
+  ["basic-paxos", "protocols/paxos/src/basic.rs"],
+  ["paxos", "protocols/paxos/src/multi/node.rs"],
+  ["zab", "protocols/zab/src/node.rs"],
+  ["kv", "services/kv/core/src/sessions.rs"],
+  ["zookeeper", "services/zookeeper/core/src/expiry.rs"],
+  ["anti-entropy", "protocols/gossip/src/anti_entropy.rs"],
+  ["rumor-mongering", "protocols/gossip/src/node.rs"],
+  ["swim", "protocols/detector/src/node.rs"],
+  ["quorums", "services/store/core/src/node.rs"],
+  ["multicast", "protocols/multicast/src/node.rs"],
+  ["gfs", "lab/protocols/src/gfs.rs"],
+  ["fs", "services/fs/namespace/src/chunks/primary.rs"],
+  ["mapreduce", "services/mapreduce/core/src/scheduler.rs"],
+  ["mesos", "services/tasks/core/src/master.rs"],
+  ["vmware-ft", "services/vm/core/src/node.rs"],
+]);
