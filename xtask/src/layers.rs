@@ -69,9 +69,11 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("lab/cli", &["lab/tester", "lab/server", "lab/systems"]),
     ("apps/ops", &["apps/host"]),
     ("apps/console", &["apps/ops"]),
+    ("apps/members", &["apps/host"]),
+    ("apps/node", &["apps/console", "apps/host", "apps/members", "apps/ops"]),
     ("apps/synod", &["apps/console", "lab/cli", "lab/systems", "apps/host", "apps/ops"]),
     ("sdk", LIBRARIES),
-    ("apps/synod", &["apps/demo"]),
+    ("apps/synod", &["apps/demo", "apps/members", "apps/node"]),
     ("tests/smoke", &["apps/synod"]),
     ("xtask", &[]),
 ];

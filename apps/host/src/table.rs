@@ -16,7 +16,8 @@ register! {
     (feature = "store") ["store", "up store"], node: synod_store_server::DECLARATION, cli: synod_store_cli::COMMANDS, kit: synod_store_cli::kit::KIT;
     (any(feature = "fs", feature = "trial")) ["fs", "up fs"], node: synod_fs_server::DECLARATION, cli: synod_fs_cli::COMMANDS, kit: synod_fs_cli::kit::KIT;
     (any(feature = "s3", feature = "trial")) ["up s3"], node: synod_fs_s3::DECLARATION;
-    (feature = "auth") ["init", "join", "connect", "access", "certs", "users", "roles", "up --secure"], node: synod_auth_server::DECLARATION, cli: synod_auth_cli::COMMANDS;
+    (feature = "auth") ["init", "join", "connect"], cli: synod_ops::setup::COMMANDS;
+    (feature = "auth") ["access", "certs", "users", "roles", "up --secure"], node: synod_auth_server::DECLARATION, cli: synod_auth_cli::COMMANDS;
     (feature = "tasks") ["tasks", "up tasks"], node: synod_tasks_server::DECLARATION, cli: synod_tasks_cli::COMMANDS, kit: synod_tasks_cli::kit::KIT;
     (feature = "job") ["job"], node: synod_mapreduce_server::DECLARATION, cli: synod_mapreduce_cli::COMMANDS, kit: synod_mapreduce_cli::kit::KIT;
     (feature = "etcd") ["up etcd"], node: synod_kv_etcd::DECLARATION, cli: etcd::COMMANDS;

@@ -3,6 +3,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `args` | the command-line arguments |
+//! | [`setup`] | `init`, `join` and `connect` |
 //! | `backup`, `restore` | take a backup, and create a cluster from one; `destination` stores one, `saved` reads and describes one |
 //! | `draft`, `stopped`, `settings` | encode a backup; take one from a node's directory; save and restore the nodes' settings |
 //! | `folder`, `schedule` | a folder of backups that share their unchanged parts; the thread with which a node fills one |
@@ -29,6 +30,7 @@ mod restore;
 mod saved;
 mod schedule;
 mod settings;
+pub mod setup;
 mod stopped;
 mod survey;
 

@@ -2,18 +2,18 @@
 
 use std::path::PathBuf;
 
-use crate::admin::{MembersArgs, RecoverArgs, RepairArgs};
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
 use synod_cli::LogFormat;
 use synod_kv_cli::status::StatusArgs;
+use synod_members::{MembersArgs, RecoverArgs, RepairArgs};
 
 use crate::commands::declared::ServiceCommand;
 use crate::commands::log::LogArgs;
-use crate::commands::node::NodeArgs;
 use crate::commands::up::UpArgs;
 use crate::commands::up::down::DownArgs;
 use crate::{LONG_VERSION, VERSION};
+use synod_node::NodeArgs;
 
 /// synod implements the classic distributed systems, and runs them as one cluster for the clients of
 /// etcd, ZooKeeper, Redis and S3

@@ -1,12 +1,11 @@
 //! The `synod` binary: parses the command line and runs the command.
 //!
-//! `cli` defines the arguments. `commands` dispatches them and assembles a node,
+//! `cli` defines the arguments. `commands` dispatches them,
 //! and `tools` has simulators, checkers and benchmarks. `arguments` reorders flags, `aliases`,
 //! `timeout` and `units` make all commands take the same words, and `hints` answers wrong guesses.
 //! `help` describes the commands. Shared helpers are in [`synod_cli`]. Services declare their own
 //! commands, and the table in [`synod_host`] registers them, each behind a feature of this crate.
 
-mod admin;
 mod aliases;
 mod arguments;
 mod cli;
@@ -85,7 +84,7 @@ fn run_command(cli: cli::Cli) -> exit::Result<exit::Exit> {
     let start = std::time::Instant::now();
     let outcome = commands::run(cli);
     #[cfg(feature = "auth")]
-    synod_auth_cli::refresh_members(start.elapsed());
+    synod_ops::setup::refresh_members(start.elapsed());
     outcome
 }
 

@@ -18,6 +18,11 @@ pub const DEFAULT_MODE: u32 = 0o666;
 /// The mode of a file that only its owner may access.
 pub const PRIVATE_MODE: u32 = 0o600;
 
+/// Whether a process holds an exclusive lock on the file.
+pub fn is_locked(path: &Path) -> bool {
+    File::open(path).is_ok_and(|lock| lock.try_lock_shared().is_err())
+}
+
 /// Replaces the contents of `path` atomically and durably. Only one writer at a time may do so.
 ///
 /// # Errors

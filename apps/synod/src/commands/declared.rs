@@ -18,7 +18,7 @@ pub(crate) struct ServiceCommand {
 impl ServiceCommand {
     pub(super) fn run(self, log_format: LogFormat) -> exit::Result<Exit> {
         if self.may_be_init {
-            node::supervise_as_init()?;
+            synod_node::supervise_as_init()?;
         }
         self.parsed.run(log_format)
     }

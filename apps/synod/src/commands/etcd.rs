@@ -9,15 +9,15 @@ use synod_host::Service;
 use synod_kv_cli::etcd::{self, NodeParts, Program};
 use synod_service::commands::Commands;
 
-use super::node::{self, Overrides};
+use synod_node::Overrides;
 
 pub(crate) static COMMANDS: Commands = Commands { intercept, ..etcd::COMMANDS };
 
 static PROGRAM: Program = Program {
     version: crate::VERSION,
-    supervise_as_init: node::supervise_as_init,
+    supervise_as_init: synod_node::supervise_as_init,
     run_node,
-    refound: |dir| crate::admin::recover::refound(&[dir]).map(|(identity, _)| identity.cluster),
+    refound: |dir| synod_members::recover::refound(&[dir]).map(|(identity, _)| identity.cluster),
     group_of: |name| Service::named(name).map(|service| service.group),
 };
 
@@ -37,7 +37,7 @@ fn run_node(config: &Node, parts: NodeParts) -> Result<Exit> {
         removed: Some(parts.removed),
         etcd: Some(parts.options),
     };
-    node::run_with(config, overrides, LogFormat::Text)
+    synod_node::run_with(config, overrides, LogFormat::Text)
 }
 
 /// Runs `synod restore --data-dir`.

@@ -7,15 +7,14 @@ pub(crate) mod demo;
 mod etcd;
 pub(crate) mod key;
 pub(crate) mod log;
-pub(crate) mod node;
 pub(crate) mod ui;
 pub(crate) mod up;
 
-use crate::admin::{members, recover, repair};
 use synod_cli::exit::{Exit, Result};
 use synod_cli::output::write_raw;
 use synod_cli::{block_on, outln};
 use synod_kv_cli::status;
+use synod_members::{members, recover, repair};
 use synod_service::commands::Commands;
 
 use crate::LONG_VERSION;
@@ -30,7 +29,7 @@ pub(crate) fn run(cli: Cli) -> Result<Exit> {
         Command::Up(args) => block_on(up::run(args, cli.global.log_format)),
         Command::Down(args) => block_on(up::down::run(args)),
         Command::Ui(args) => block_on(ui::run(args)),
-        Command::Node(args) => node::run(&args, cli.global.log_format),
+        Command::Node(args) => synod_node::run(&args, cli.global.log_format),
         Command::Service(command) => command.run(cli.global.log_format),
         Command::Members(args) => block_on(members::run(args)),
         Command::Status(args) => block_on(status::run(args)),

@@ -21,8 +21,7 @@ pub(crate) fn in_browser(folder: &str, arguments: &[&str]) {
         return synod_skip::skipped("run `npm install` in apps/console");
     }
     let mut node = Command::new("node");
-    node.current_dir(root().join(folder))
-        .env("SYNOD_PROGRAM", env!("CARGO_BIN_EXE_synod"));
+    node.current_dir(root().join(folder)).env("SYNOD_PROGRAM", env!("CARGO_BIN_EXE_synod"));
     let ran = run(node.arg("tests/run.js").args(arguments));
     assert_eq!(ran.code, Some(0), "{}\n{}", ran.out, ran.err);
 }

@@ -29,7 +29,7 @@ fn every_setting_is_in_the_reference() {
 #[test]
 fn errors_are_quoted_as_they_are_printed() {
     let mut sources = String::new();
-    for folder in ["apps", "core", "drivers", "platform", "services"] {
+    for folder in ["apps", "core", "drivers", "lab", "platform", "services"] {
         read_sources(&root().join(folder), &mut sources);
     }
     let page = fs::read_to_string(root().join("docs/operate/troubleshooting.md")).unwrap();

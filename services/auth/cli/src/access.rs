@@ -26,7 +26,7 @@ use crate::nodes::{AccessArgs, Nodes};
 use crate::token::{Kind, Token};
 
 /// The default period of validity of a token.
-pub(crate) const TOKEN_LIFETIME: Duration = Duration::from_secs(86_400);
+pub const TOKEN_LIFETIME: Duration = Duration::from_secs(86_400);
 /// Time that the members have to take a new authority into use.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(20);
 /// The settings that `synod access open` allows.
@@ -149,12 +149,7 @@ pub(crate) struct Invited {
     expires: String,
 }
 
-pub(crate) async fn invite(
-    nodes: &Nodes,
-    kind: Kind,
-    role: Role,
-    valid: Duration,
-) -> Result<Invited> {
+pub async fn invite(nodes: &Nodes, kind: Kind, role: Role, valid: Duration) -> Result<Invited> {
     let secret = Token::new_secret();
     let request = Access::Invite { digest: digest_of(&secret), role, valid_s: valid.as_secs() };
     let (address, authority): (String, String) = nodes.access(&request).await?;
@@ -281,7 +276,7 @@ fn open_directory(dir: &Path, json: bool) -> Result<()> {
     if Layout::of(dir) != Some(Layout::Node) {
         return Err(failed(&"it is not the data directory of a node"));
     }
-    if crate::setup::launch::is_locked(&dir.join("lock")) {
+    if synod_io::file::is_locked(&dir.join("lock")) {
         return Err(failed(&"the node is running; stop it, or leave out --dir"));
     }
     Mark::Opened.write(dir).map_err(|error| failed(&error))?;

@@ -13,9 +13,6 @@ pub static COMMANDS: Commands = Commands {
         effect: Effect::Prepare(crate::local::secure),
     }],
     ..Commands::of::<Command>(&[
-        Heading::Run.at(2, "init"),
-        Heading::Run.at(4, "join"),
-        Heading::Operate.at(6, "connect"),
         Heading::Operate.at(61, "access"),
         Heading::Operate.at(62, "certs"),
         Heading::Operate.at(64, "users"),

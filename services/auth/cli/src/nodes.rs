@@ -40,7 +40,7 @@ pub(crate) struct AccessArgs {
 }
 
 /// An HTTP client for the nodes of a cluster.
-pub(crate) struct Nodes {
+pub struct Nodes {
     addresses: Vec<String>,
     timeout: Duration,
     pub(crate) json: bool,

@@ -13,11 +13,11 @@ use synod_cli::input::read_file_or_stdin;
 use synod_rights::Digest;
 
 /// The variable that may hold the token.
-pub(crate) const VARIABLE: &str = "SYNOD_JOIN_TOKEN";
+pub const VARIABLE: &str = "SYNOD_JOIN_TOKEN";
 
 /// The holder that a token is for. The cluster's record decides, and this only selects the steps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Kind {
+pub enum Kind {
     Member,
     Storage,
     Agent,
@@ -27,7 +27,7 @@ pub(crate) enum Kind {
 impl Kind {
     const ALL: [Self; 4] = [Self::Member, Self::Storage, Self::Agent, Self::User];
 
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Member => "member",
             Self::Storage => "storage",
@@ -37,22 +37,22 @@ impl Kind {
     }
 }
 
-pub(crate) struct Token {
-    pub(crate) kind: Kind,
-    pub(crate) pin: String,
-    pub(crate) secret: String,
+pub struct Token {
+    pub kind: Kind,
+    pub pin: String,
+    pub secret: String,
 }
 
 impl Token {
-    pub(crate) fn new_secret() -> String {
+    pub fn new_secret() -> String {
         hex::encode(random::<16>())
     }
 
-    pub(crate) fn pin_of(authority: &str) -> String {
+    pub fn pin_of(authority: &str) -> String {
         hex::encode(digest_of(authority))
     }
 
-    pub(crate) fn digest(&self) -> Digest {
+    pub fn digest(&self) -> Digest {
         digest_of(&self.secret)
     }
 
@@ -76,7 +76,7 @@ impl fmt::Display for Token {
 
 /// The arguments that name a cluster and prove the right to join it.
 #[derive(Args)]
-pub(crate) struct TokenArgs {
+pub struct TokenArgs {
     /// The address of any member, as `synod access invite` has printed it; several with commas
     #[arg(value_name = "MEMBER")]
     member: Option<String>,
@@ -96,7 +96,7 @@ impl fmt::Debug for TokenArgs {
 
 impl TokenArgs {
     /// The members' addresses and the token; `None` if the command names no cluster.
-    pub(crate) fn read(&self) -> Result<Option<(Vec<String>, Token)>> {
+    pub fn read(&self) -> Result<Option<(Vec<String>, Token)>> {
         let wrong = |why: &str| Failure::usage(format!("{why}; nothing was changed"));
         let Some(members) = &self.member else { return Ok(None) };
 
@@ -107,8 +107,7 @@ impl TokenArgs {
         {
             return Err(wrong("give a member's address before the token"));
         }
-        let members =
-            members.split(',').map(crate::setup::address::with_port).collect::<Result<_>>()?;
+        let members = members.split(',').map(crate::address::with_port).collect::<Result<_>>()?;
 
         let text = match (&self.token, &self.token_file) {
             (Some(text), _) => text.clone(),
