@@ -35,7 +35,7 @@ fn main() {
     // `services` includes `trial`, whose name would suggest a lesser program.
     let has_services = features.split(',').any(|name| name == "services");
     let is_shown = |name: &&str| match *name {
-        "default" | "process-tests" => false,
+        "default" | "process-tests" | "server" | "standalone" => false,
         "trial" => !has_services,
         _ => true,
     };

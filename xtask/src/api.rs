@@ -16,6 +16,10 @@ use modules::{Modules, Path, imports, name_of};
 /// The file that has the list as it was last reviewed.
 pub const FILE: &str = "released/sdk.txt";
 
+/// The mark of an exported item without a doc comment. The compiler cannot demand one, because most
+/// items are defined in crates that also have public items for synod alone.
+pub const UNDOCUMENTED: &str = "lacks a doc comment:";
+
 /// The list for the SDK in `repository`.
 #[must_use]
 pub fn list(repository: &Repository) -> String {
@@ -56,7 +60,7 @@ impl Listing<'_> {
             match item {
                 _ if name_of(item).as_ref() != Some(name) => {}
                 Item::Mod(_) => self.module(shown, path),
-                _ => parts.extend(describe(item)),
+                _ => parts.extend(describe(item).into_iter().chain(undocumented(item))),
             }
         }
 
@@ -71,6 +75,12 @@ impl Listing<'_> {
                 parts.push(format!("impl {}", text(implemented)));
             }
             parts.extend(block.items.iter().filter_map(describe_member));
+            parts.extend(block.items.iter().filter_map(|member| match member {
+                ImplItem::Fn(method) if is_shown(&method.vis, &method.attrs) => {
+                    lacks_comment(&method.sig.ident, &method.attrs)
+                }
+                _ => None,
+            }));
         }
         self.lines.extend(parts.into_iter().map(|part| format!("{shown}  {part}")));
     }
@@ -112,6 +122,39 @@ fn describe(item: &Item) -> Vec<String> {
         _ => {}
     }
     parts
+}
+
+/// A line for the item, and for each of its fields, variants and methods, that lacks a doc comment.
+fn undocumented(item: &Item) -> Vec<String> {
+    let mut named = Vec::new();
+    match item {
+        Item::Fn(function) => named.push((&function.sig.ident, &function.attrs)),
+        Item::Const(constant) => named.push((&constant.ident, &constant.attrs)),
+        Item::Type(alias) => named.push((&alias.ident, &alias.attrs)),
+        Item::Struct(record) => {
+            named.push((&record.ident, &record.attrs));
+            let fields = record.fields.iter().filter(|field| is_shown(&field.vis, &field.attrs));
+            named.extend(fields.filter_map(|field| Some((field.ident.as_ref()?, &field.attrs))));
+        }
+        Item::Enum(choice) => {
+            named.push((&choice.ident, &choice.attrs));
+            named.extend(choice.variants.iter().map(|variant| (&variant.ident, &variant.attrs)));
+        }
+        Item::Trait(interface) => {
+            named.push((&interface.ident, &interface.attrs));
+            named.extend(interface.items.iter().filter_map(|member| match member {
+                TraitItem::Fn(method) => Some((&method.sig.ident, &method.attrs)),
+                _ => None,
+            }));
+        }
+        _ => {}
+    }
+    named.into_iter().filter_map(|(name, attributes)| lacks_comment(name, attributes)).collect()
+}
+
+fn lacks_comment(name: &syn::Ident, attributes: &[Attribute]) -> Option<String> {
+    let has_comment = attributes.iter().any(|attribute| attribute.path().is_ident("doc"));
+    (!has_comment).then(|| format!("{UNDOCUMENTED} {name}"))
 }
 
 fn describe_fields(fields: &Fields) -> impl Iterator<Item = String> {
@@ -205,8 +248,8 @@ mod tests {
 
     #[test]
     fn the_list_follows_a_reexport_to_its_public_fields_and_methods() {
-        let inner = "pub struct Entry { pub key: u8, age: u8 }
-            impl Entry { pub fn len(&self) -> usize { 1 } fn hidden() {} }";
+        let inner = "#[doc = \"\"] pub struct Entry { #[doc = \"\"]\npub key: u8, age: u8 }
+            impl Entry { #[doc = \"\"] pub fn len(&self) -> usize { 1 } fn hidden() {} }";
         assert_eq!(
             list_of(inner),
             "synod_sdk::kv::Row  field key: u8\n\
@@ -216,5 +259,12 @@ mod tests {
         );
         assert_ne!(list_of(&inner.replace("key", "name")), list_of(inner));
         assert_eq!(list_of(&inner.replace("age", "years")), list_of(inner));
+    }
+
+    #[test]
+    fn an_export_without_a_doc_comment_is_marked() {
+        let list = list_of("/// A row.\npub struct Entry { pub key: u8, age: u8 }");
+        let marked = list.lines().filter_map(|line| line.split_once(UNDOCUMENTED));
+        assert_eq!(Vec::from_iter(marked.map(|(_, name)| name)), [" key"]);
     }
 }

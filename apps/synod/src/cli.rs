@@ -62,9 +62,12 @@ pub(crate) enum Command {
     #[cfg(feature = "ops")]
     #[command(flatten)]
     Ops(synod_ops::Command),
+    /// Watch a classic system survive its fault, on real processes
     #[cfg(feature = "demo")]
+    Demo(synod_demo::DemoArgs),
+    #[cfg(feature = "standalone")]
     #[command(flatten)]
-    Demo(crate::commands::demo::DemoCommand),
+    Standalone(crate::commands::standalone::StandaloneCommand),
     #[cfg(feature = "tools")]
     #[command(flatten)]
     Tool(crate::tools::Tool),

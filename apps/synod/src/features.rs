@@ -10,7 +10,8 @@ const SERVICES: &[Row] = synod_host::features!();
 
 const OTHERS: &[Row] = &[
     (cfg!(feature = "ops"), &["backup", "restore", "doctor", "node --check"]),
-    (cfg!(feature = "demo"), &["demo", "elect", "paxos"]),
+    (cfg!(feature = "demo"), &["demo"]),
+    (cfg!(feature = "standalone"), &["elect", "paxos"]),
     (cfg!(feature = "tools"), &["bench", "check", "explore", "lab", "sim", "swarm", "torture"]),
 ];
 

@@ -18,8 +18,10 @@ fn the_repository_passes_all_checks() {
 fn the_list_of_the_sdk_is_up_to_date() {
     let repository = xtask::Repository::read(&xtask::root()).unwrap();
     let file = xtask::api::FILE;
+    let list = xtask::api::list(&repository);
+    assert_eq!(list.lines().find(|line| line.contains(xtask::api::UNDOCUMENTED)), None);
     assert!(
-        repository.files[file] == xtask::api::list(&repository),
+        repository.files[file] == list,
         "run `cargo xtask api >{file}`; a line that changes or goes needs a step in the change log"
     );
 }

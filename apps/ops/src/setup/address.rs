@@ -9,10 +9,9 @@ use nix::sys::socket::{SockaddrIn, SockaddrIn6};
 pub(super) use synod_auth_cli::address::{with_default_port, with_port};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
-use synod_cluster::config::{Listen, Member, Node, is_host_and_port};
+use synod_cluster::config::{Listen, Member, Node};
 use synod_cluster::listening::Listening;
-use synod_tls::address::{host, resolvable, without_scheme};
-use synod_tls::issuing;
+use synod_tls::address::{host, resolvable};
 
 use super::home::MachineArgs;
 use super::refused;

@@ -1,12 +1,12 @@
 //! The dispatch of all commands, and a module for each that belongs to no other crate.
 
 pub(crate) mod declared;
-#[cfg(feature = "demo")]
-pub(crate) mod demo;
 #[cfg(feature = "etcd")]
 mod etcd;
 pub(crate) mod key;
 pub(crate) mod log;
+#[cfg(feature = "standalone")]
+pub(crate) mod standalone;
 pub(crate) mod ui;
 pub(crate) mod up;
 
@@ -44,7 +44,9 @@ pub(crate) fn run(cli: Cli) -> Result<Exit> {
         #[cfg(feature = "ops")]
         Command::Ops(command) => synod_ops::run(command),
         #[cfg(feature = "demo")]
-        Command::Demo(command) => command.run(cli.global.log_format),
+        Command::Demo(args) => synod_demo::run(&args),
+        #[cfg(feature = "standalone")]
+        Command::Standalone(command) => command.run(cli.global.log_format),
         #[cfg(feature = "tools")]
         Command::Tool(tool) => crate::tools::run(tool),
         Command::Version => {

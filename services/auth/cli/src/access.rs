@@ -143,7 +143,7 @@ pub(crate) async fn run(AccessCommand { at, action }: AccessCommand) -> Result<(
 }
 
 /// A new token, and the address to use it at.
-pub(crate) struct Invited {
+pub struct Invited {
     token: Token,
     address: String,
     expires: String,
@@ -158,7 +158,7 @@ pub async fn invite(nodes: &Nodes, kind: Kind, role: Role, valid: Duration) -> R
 }
 
 impl Invited {
-    pub(crate) fn print(&self, json: bool) {
+    pub fn print(&self, json: bool) {
         let Self { token, address, expires } = self;
         let (place, command) = match token.kind {
             Kind::User => ("the laptop", format!("synod connect {address} {token}")),

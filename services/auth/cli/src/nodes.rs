@@ -80,7 +80,7 @@ pub(crate) fn print_done(what: &str, json: bool) {
 }
 
 impl Nodes {
-    pub(crate) fn new(addresses: Vec<String>, timeout: Duration, json: bool) -> Self {
+    pub fn new(addresses: Vec<String>, timeout: Duration, json: bool) -> Self {
         Self { addresses, timeout, json }
     }
 
@@ -94,7 +94,7 @@ impl Nodes {
     }
 
     /// Sends a request of `synod access`.
-    pub(crate) async fn access<T: DeserializeOwned>(&self, request: &Access) -> Result<T> {
+    pub async fn access<T: DeserializeOwned>(&self, request: &Access) -> Result<T> {
         self.ask("access", &json!(request).to_string()).await
     }
 
@@ -183,7 +183,7 @@ impl Nodes {
 
     /// Tries the nodes in turn, until one answers or may have changed something. A request with an
     /// empty `body` is a read.
-    pub(crate) async fn ask<T: DeserializeOwned>(&self, route: &str, body: &str) -> Result<T> {
+    pub async fn ask<T: DeserializeOwned>(&self, route: &str, body: &str) -> Result<T> {
         self.exchange(&request(route, body), body.is_empty()).await
     }
 

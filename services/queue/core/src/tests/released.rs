@@ -8,7 +8,7 @@ use synod_consensus::{Epoch, Index, StateMachine};
 use synod_engine::Random;
 use synod_queue::{Command as OldCommand, Queue as OldQueue};
 
-use crate::{Action, Command, Done, MAX_CLIENTS, Name, Offer, Push, Queues};
+use crate::{Action, Command, MAX_CLIENTS, Name, Offer, Push, Queues};
 use crate::{Request, Response, Take};
 
 /// The queue in a backup of release 0.1.1, with the tasks `a`, `b` and `c`.
@@ -51,9 +51,9 @@ fn draw(random: &mut Random, index: u64, newest_attempt: u64) -> OldCommand {
     match random.below(9) {
         0 => OldCommand::Begin(epoch),
         1..3 => OldCommand::Expire(epoch, attempt),
-        3..5 => OldCommand::Done(Done { client, number, attempt }),
-        5..7 => OldCommand::Take(Take { client, number, silence_ms: index }),
-        _ => OldCommand::Push(Push { client, number, work: index.to_string().into() }),
+        3..5 => OldCommand::Done(synod_queue::Done { client, number, attempt }),
+        5..7 => OldCommand::Take(synod_queue::Take { client, number, silence_ms: index }),
+        _ => OldCommand::Push(synod_queue::Push { client, number, work: index.to_string().into() }),
     }
 }
 
@@ -90,7 +90,8 @@ fn an_old_log_evicts_the_same_clients() {
     let mut old = OldQueue::default();
     let mut new = Queues::default();
     for (index, client) in (1..).zip((0..MAX_CLIENTS as u64).chain([0, 20_000, 1, 20_001])) {
-        let done = OldCommand::Done(Done { client: Some(client), number: index, attempt: 0 });
+        let done =
+            OldCommand::Done(synod_queue::Done { client: Some(client), number: index, attempt: 0 });
         old.apply(Index(index), &done.encode());
         new.apply(Index(index), &done.encode());
     }
