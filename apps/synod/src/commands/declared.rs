@@ -6,7 +6,7 @@ use synod_cli::LogFormat;
 use synod_cli::exit::{self, Exit};
 use synod_service::commands::Run;
 
-use super::{DECLARED, node};
+use super::DECLARED;
 
 /// A parsed command of any service.
 #[derive(Debug)]

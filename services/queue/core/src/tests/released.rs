@@ -8,8 +8,8 @@ use synod_consensus::{Epoch, Index, StateMachine};
 use synod_engine::Random;
 use synod_queue::{Command as OldCommand, Queue as OldQueue};
 
-use crate::{Action, Command, MAX_CLIENTS, Name, Offer, Push, Queues};
-use crate::{Request, Response, Take};
+use crate::{Action, Command, MAX_CLIENTS, Name, Offer, Queues};
+use crate::{Request, Response};
 
 /// The queue in a backup of release 0.1.1, with the tasks `a`, `b` and `c`.
 const SNAPSHOT: &[u8] = b"\x04\x03\x00\x03\x01\x01a\x02\x01b\x03\x01c\x00\x00";
