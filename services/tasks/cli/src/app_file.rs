@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::Deserialize;
-use serde_json::{Value, json};
 use synod_cli::exit;
 use synod_error::{ErrorMessage, message};
 use synod_io::duration;
+use synod_tasks_client::api::Update;
 use synod_tasks_core::{UpdateSettings, check_name};
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue, ValueDeserializer};
@@ -92,8 +92,7 @@ pub(crate) struct AppFile {
     pub(crate) name: String,
     pub(crate) program: Program,
     pub(crate) definition: Definition,
-    /// The `update` of the request to the master.
-    pub(crate) update: Value,
+    pub(crate) update: Update,
 }
 
 /// An error in the file.
@@ -119,7 +118,7 @@ impl AppFile {
 
     fn parse(path: &Path, sources: &Sources) -> Result<Self> {
         let table = sources.merged()?;
-        let (mut name, mut program, mut update) = (None, None, json!({}));
+        let (mut name, mut program, mut update) = (None, None, Update::default());
         let mut app = Definition::default();
         for entry in entries(&table) {
             match entry.key() {
@@ -303,23 +302,21 @@ impl<'a> Entry<'a> {
         files.iter().map(file).collect()
     }
 
-    /// Only the keys that the file has, because the master's defaults depend on the app.
-    fn update(&self) -> Result<Value> {
-        let mut update = json!({});
+    fn update(&self) -> Result<Update> {
+        let mut update = Update::default();
         for entry in self.table()? {
             let time_ms = || entry.parsed(up_to_a_day).map(milliseconds);
             match entry.key() {
-                "parallel" => update["parallel"] = entry.count(1..=10_000)?.into(),
-                "max_unavailable" => update["max_unavailable"] = entry.count(0..=10_000)?.into(),
-                "min_healthy" => update["min_healthy_ms"] = time_ms()?.into(),
-                "deadline" => update["deadline_ms"] = time_ms()?.into(),
-                "unlist" => update["unlist_ms"] = time_ms()?.into(),
+                "parallel" => update.parallel = Some(entry.count(1..=10_000)?),
+                "max_unavailable" => update.max_unavailable = Some(entry.count(0..=10_000)?),
+                "min_healthy" => update.min_healthy_ms = Some(time_ms()?),
+                "deadline" => update.deadline_ms = Some(time_ms()?),
+                "unlist" => update.unlist_ms = Some(time_ms()?),
                 _ => return Err(entry.unknown(&UPDATE_KEYS)),
             }
         }
-        let deadline_ms = update["deadline_ms"].as_u64();
-        let deadline_ms = deadline_ms.unwrap_or(UpdateSettings::default().deadline_ms);
-        if deadline_ms <= update["min_healthy_ms"].as_u64().unwrap_or(0) {
+        let deadline_ms = update.deadline_ms.unwrap_or(UpdateSettings::default().deadline_ms);
+        if deadline_ms <= update.min_healthy_ms.unwrap_or(0) {
             return Err(self.mistake("deadline must be longer than min_healthy"));
         }
         Ok(update)

@@ -2,17 +2,18 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
 use synod_cli::output::is_lost;
 use synod_io::process::parse_exit;
+use synod_tasks_client::api::{Overview, Task};
+use synod_tasks_core::State;
 use tokio::time::{Instant, sleep};
 
 use crate::args::Logs;
 use crate::logs;
 use crate::master::Master;
-use crate::show::{self, list, text};
+use crate::show::{self, optional, text};
 
 /// Time without a task after which the reason is printed.
 pub(crate) const EXPLAIN_AFTER: Duration = Duration::from_secs(2);
@@ -23,35 +24,31 @@ pub(crate) async fn pause(begin: Instant) {
 }
 
 /// The latest task of each instance of an app, or all tasks if the overview has no app.
-pub(crate) fn latest(overview: &Value) -> Vec<&Value> {
-    let is_app = !list(&overview["apps"]).is_empty();
-    list(&overview["tasks"]).iter().filter(|task| !is_app || task["is_latest"] == true).collect()
+pub(crate) fn latest(overview: &Overview) -> Vec<&Task> {
+    overview.tasks.iter().filter(|task| overview.apps.is_empty() || task.is_latest).collect()
 }
 
 /// The instance of a task is the middle of its id.
-fn is_wanted(task: &Value, instances: u64) -> bool {
-    text(&task["id"])
-        .split('.')
-        .nth(1)
-        .and_then(|text| text.parse().ok())
-        .is_some_and(|instance: u64| instance < instances)
+fn is_wanted(task: &Task, instances: u32) -> bool {
+    let instance = task.id.split('.').nth(1).and_then(|text| text.parse().ok());
+    instance.is_some_and(|instance: u32| instance < instances)
 }
 
 pub(crate) async fn explanation(master: &mut Master, name: &str) -> Result<String> {
-    Ok(list(&master.about("explain", name).await?).iter().map(text).collect::<Vec<_>>().join("\n"))
+    Ok(Vec::from_iter(master.explain(name).await?.iter().map(|line| text(line))).join("\n"))
 }
 
 /// Whether the master has no connection to the task's agent.
-fn is_away(task: &Value) -> bool {
-    task["is_connected"] == false || task["state"] == "unreachable"
+fn is_away(task: &Task) -> bool {
+    !task.is_connected || task.state == State::Unreachable
 }
 
 /// Describes the live tasks that should have ended, or whose agent is away.
-fn unfinished(overview: &Value, instances: u64) -> Vec<String> {
-    let live = list(&overview["tasks"]).iter().filter(|task| task["has_ended"] != true);
-    let describe = |task: &Value| {
-        let id = text(&task["id"]);
-        let agent = text(&task["agent_name"]);
+fn unfinished(overview: &Overview, instances: u32) -> Vec<String> {
+    let live = overview.tasks.iter().filter(|task| !task.has_ended);
+    let describe = |task: &Task| {
+        let id = text(&task.id);
+        let agent = text(&task.agent_name);
         match (is_away(task), is_wanted(task, instances)) {
             (true, true) => Some(format!("{id} may have ended: agent {agent} is not connected")),
             (true, false) => Some(format!(
@@ -68,22 +65,21 @@ fn unfinished(overview: &Value, instances: u64) -> Vec<String> {
 pub(crate) async fn await_port(master: &mut Master, name: &str) -> Result<()> {
     let begin = Instant::now();
     loop {
-        let port = &master.overview(Some(name)).await?["apps"][0]["port"];
-        if !list(&port["failures"]).is_empty() {
-            let failures =
-                list(&port["failures"]).iter().map(|why| format!("cannot serve {}\n", text(why)));
+        let app = master.overview(Some(name)).await?.apps.pop();
+        let Some(port) = app.and_then(|app| app.port) else { return Ok(()) };
+        if !port.failures.is_empty() {
+            let failures = port.failures.iter().map(|why| format!("cannot serve {}\n", text(why)));
             let failures: String = failures.collect();
             return Err(Failure::new(
                 Exit::No,
                 format!("{failures}{name} runs, and the agents keep trying"),
             ));
         }
-        if port["pending"].as_u64().unwrap_or(0) == 0 {
+        if port.pending == 0 {
             return Ok(());
         }
         if begin.elapsed() > master.timeout {
-            let why =
-                format!("{} agents have not opened port {} yet", port["pending"], port["number"]);
+            let why = format!("{} agents have not opened port {} yet", port.pending, port.number);
             return Err(Failure::new(Exit::Unknown, why));
         }
         pause(begin).await;
@@ -95,11 +91,12 @@ pub(crate) async fn settle(master: &mut Master, name: &str, json: bool) -> Resul
     let (begin, mut explained) = (Instant::now(), None);
     loop {
         let overview = master.overview(Some(name)).await?;
-        let instances = overview["apps"][0]["instances"].as_u64().unwrap_or(0);
-        if instances > 0 && overview["apps"][0]["schedule"].is_object() {
+        let app = overview.apps.first();
+        let instances = app.map_or(0, |app| app.instances);
+        if let Some(app) = app.filter(|app| app.instances > 0 && app.schedule.is_some()) {
             // No task is expected before the next run.
             if !json {
-                synod_cli::outln!("{}", show::rollout(&overview["apps"][0]));
+                synod_cli::outln!("{}", show::rollout(app));
             }
             return Ok(Exit::Done);
         }
@@ -107,22 +104,18 @@ pub(crate) async fn settle(master: &mut Master, name: &str, json: bool) -> Resul
             latest(&overview).into_iter().partition(|task| is_wanted(task, instances));
         let have_started = wanted.iter().all(|task| {
             // The last report of a disconnected agent may be older than this command.
-            task["state"] == "running" && !is_away(task)
-                || task["has_ended"] == true && task["state"] != "dropped"
+            task.state == State::Running && !is_away(task)
+                || task.has_ended && task.state != State::Dropped
         });
         // A replaced task of a surplus instance is not among the latest, and must end too.
-        let mut surplus =
-            list(&overview["tasks"]).iter().filter(|task| !is_wanted(task, instances));
-        if wanted.len() as u64 == instances
-            && have_started
-            && surplus.all(|task| task["has_ended"] == true)
-        {
+        let mut surplus = overview.tasks.iter().filter(|task| !is_wanted(task, instances));
+        if wanted.len() as u32 == instances && have_started && surplus.all(|task| task.has_ended) {
             show::tasks(if instances == 0 { &others } else { &wanted }, json);
-            let has_failed = wanted.iter().any(|task| task["state"] == "failed");
-            if has_failed && !json && overview["apps"][0]["is_over"] == false {
+            let has_failed = wanted.iter().any(|task| task.state == State::Failed);
+            if has_failed && !json && app.is_some_and(|app| !app.is_over) {
                 note!("the cluster keeps trying; `synod tasks stop {name}` ends that");
             }
-            if overview["apps"][0]["port"].is_object() {
+            if app.is_some_and(|app| app.port.is_some()) {
                 await_port(master, name).await?;
             }
             return Ok(if has_failed { Exit::No } else { Exit::Done });
@@ -142,7 +135,7 @@ pub(crate) async fn settle(master: &mut Master, name: &str, json: bool) -> Resul
             }
             return Err(Failure::new(Exit::Unknown, lines.join("\n")));
         }
-        let is_overdue = begin.elapsed() > EXPLAIN_AFTER && (wanted.len() as u64) < instances;
+        let is_overdue = begin.elapsed() > EXPLAIN_AFTER && (wanted.len() as u32) < instances;
         if is_overdue && !json && explained.is_none() {
             note!("{}", explained.insert(explanation(master, name).await?));
         }
@@ -167,11 +160,15 @@ pub(crate) async fn wait(
     if json {
         show::tasks(&tasks, true);
     }
-    let Some(task) = tasks.iter().find(|task| task["state"] != "finished") else {
+    let Some(task) = tasks.iter().find(|task| task.state != State::Finished) else {
         return Ok(Exit::Done);
     };
-    let [id, state, message] = ["id", "state", "message"].map(|field| text(&task[field]));
-    let state = if state == "failed" { state } else { format!("is {state}") };
+    let (id, message) = (text(&task.id), optional(task.message.as_ref()));
+    let state = if task.state == State::Failed {
+        "failed".into()
+    } else {
+        format!("is {}", task.state_name())
+    };
     let failure = Failure::new(Exit::No, format!("{id} {state}: {message}"));
 
     // As in Mesos, a task's status has no field for the exit code, only the executor's message.

@@ -1,6 +1,7 @@
 //! The definition of an app. `run` takes it from flags and `apply` from a file, with the same
 //! names, units and defaults.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::{Args, FromArgMatches};
@@ -8,6 +9,7 @@ use serde_json::{Value, json};
 use synod_cli::exit::{self, Exit, Failure};
 use synod_error::ErrorMessage;
 use synod_io::{duration, random, size};
+use synod_tasks_client::api::Submit;
 use synod_tasks_client::app_task::{AppTask, Secret, StopSignal, check_variable, check_volume};
 use synod_tasks_client::http::Masters;
 use synod_tasks_client::write::{nanoseconds, sparse};
@@ -136,7 +138,7 @@ impl Default for Definition {
 
 impl Definition {
     /// The body of `/tasks/run` and `/tasks/apply`. `uris` are the submitted [`files`](Self::files).
-    pub(crate) fn body(&self, name: &str, program: &Program, uris: Vec<Value>) -> Value {
+    pub(crate) fn body(&self, name: &str, program: &Program, uris: Vec<Value>) -> Submit {
         let mut command = match program {
             Program::Arguments(words) => {
                 json!({ "shell": false, "value": words[0], "arguments": words })
@@ -157,23 +159,33 @@ impl Definition {
         let ports = self.port_count();
         let restart = Restart::default_for(ports > 0 || check.is_some(), self.schedule.is_some());
         let own = (own != AppTask::default()).then_some(own);
-        sparse(json!({
-            "name": name,
+        let task = json!({ "command": command, "kill_policy": policy, "health_check": check, "synod": own });
+
+        let mut resources =
+            BTreeMap::from([("cpus".into(), self.cpus.into()), ("mem".into(), self.mem.into())]);
+        resources.extend(self.disk.map(|disk| ("disk".into(), disk.into())));
+        Submit {
+            name: name.into(),
             // 52 bits, which a JSON double holds exactly.
-            "request": random::u64() >> 12,
-            "role": self.role,
-            "resources": sparse(json!({ "cpus": self.cpus, "mem": self.mem, "disk": self.disk })),
-            "ports": ports,
-            "instances": self.instances,
-            "restart": self.restart.as_deref().unwrap_or(restart.name()),
-            "port": self.port,
-            "replace_after_ms": self.replace_after.map(milliseconds),
-            "schedule": self.schedule,
-            "time_zone": self.time_zone,
-            "time_limit_ms": self.time_limit.map(milliseconds),
-            "attributes": Value::from_iter(self.on.iter().cloned()),
-            "task": sparse(json!({ "command": command, "kill_policy": policy, "health_check": check, "synod": own })),
-        }))
+            request: Some(random::u64() >> 12),
+            role: Some(self.role.as_str().into()),
+            resources,
+            ports,
+            instances: Some(self.instances),
+            restart: Some(self.restart.as_deref().unwrap_or(restart.name()).into()),
+            port: self.port,
+            replace_after_ms: self.replace_after.map(milliseconds),
+            schedule: self.schedule.as_deref().map(Into::into),
+            time_zone: self.time_zone.as_deref().map(Into::into),
+            time_limit_ms: self.time_limit.map(milliseconds),
+            attributes: self
+                .on
+                .iter()
+                .map(|(key, value)| (key.as_str().into(), value.as_str().into()))
+                .collect(),
+            task: sparse(task),
+            ..Submit::default()
+        }
     }
 
     /// The number of ports of each task.

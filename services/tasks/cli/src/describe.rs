@@ -1,50 +1,51 @@
 //! `show`: the definition of an app, its versions, and what its tasks use.
 
-use serde_json::Value;
 use synod_cli::exit::{Exit, Result};
 use synod_cli::outln;
-use synod_cli::output::{print_json, table};
+use synod_cli::output::table;
+use synod_tasks_client::api::{MeasuredTask, Shown, Version};
 
 use crate::master::Master;
-use crate::show::{age, list, message, size, state, summary, text};
+use crate::show::{age, cpus, mem, message, optional, print_json, size, state, summary, text};
 
 pub(crate) async fn describe(master: &mut Master, name: &str, json: bool) -> Result<Exit> {
-    let shown = master.about("show", name).await?;
+    let shown: Shown = master.about("show", name).await?;
     if json {
         print_json(&shown);
         return Ok(Exit::Done);
     }
 
-    let app = &shown["apps"][0];
+    let [app] = &shown.apps;
     outln!("{}", summary(app));
-    if app["owner"].is_string() {
-        let mark = if app["is_owner_removed"] == true { " (removed)" } else { "" };
-        outln!("owner: {}{mark}", text(&app["owner"]));
+    if let Some(owner) = &app.owner {
+        let mark = if app.is_owner_removed { " (removed)" } else { "" };
+        outln!("owner: {}{mark}", text(owner));
     }
-    list(&app["port"]["failures"])
-        .iter()
-        .for_each(|failure| outln!("cannot serve {}", text(failure)));
+    for failure in app.port.iter().flat_map(|port| &port.failures) {
+        outln!("cannot serve {}", text(failure));
+    }
     outln!("");
-    for (key, value) in shown["definition"].as_object().into_iter().flatten() {
-        outln!("{} = {}", text(&key.as_str().into()), text(value));
+    for (key, value) in &shown.definition {
+        outln!("{} = {}", text(key), text(value));
     }
-    print_versions(list(&shown["versions"]));
-    if !list(&app["earlier_versions"]).is_empty() {
-        outln!("kept for `rollback --to`: {}", text(&app["earlier_versions"]));
+    print_versions(&shown.versions);
+    if !app.earlier_versions.is_empty() {
+        let versions = Vec::from_iter(app.earlier_versions.iter().map(u32::to_string));
+        outln!("kept for `rollback --to`: {}", versions.join(" "));
     }
-    print_uses(list(&shown["tasks"]));
+    print_uses(&shown.tasks);
     Ok(Exit::Done)
 }
 
-fn print_versions(versions: &[Value]) {
+fn print_versions(versions: &[Version]) {
     let mut table = table(&["version", "applied", "update", "reason"]);
     for version in versions {
-        let mark = if version["is_current"] == true { " (current)" } else { "" };
+        let mark = if version.is_current { " (current)" } else { "" };
         table.add_row([
-            format!("{}{mark}", version["version"]),
-            format!("{} ago", age(&version["age_s"])),
-            text(&version["state"]).replace('_', " "),
-            text(&version["reason"]),
+            format!("{}{mark}", version.version),
+            format!("{} ago", age(version.age_s)),
+            version.state.to_string(),
+            optional(version.reason.as_ref()),
         ]);
     }
     if !versions.is_empty() {
@@ -52,19 +53,23 @@ fn print_versions(versions: &[Value]) {
     }
 }
 
-fn print_uses(tasks: &[Value]) {
-    let tasks: Vec<_> = tasks
-        .iter()
-        .filter(|task| task["has_ended"] == false || task["is_latest"] == true)
-        .collect();
+fn print_uses(tasks: &[MeasuredTask]) {
+    let tasks = tasks.iter().filter(|MeasuredTask { task, .. }| !task.has_ended || task.is_latest);
+    let tasks: Vec<_> = tasks.collect();
     let mut table = table(&["task", "state", "agent", "cpus", "mem", "message"]);
-    for task in &tasks {
-        let of = |name: &str, format: fn(&Value) -> String| match task["used"].get(name) {
-            Some(used) => format!("{} of {}", format(used), format(&task["resources"][name])),
-            None => String::new(),
-        };
-        let [id, agent] = ["id", "agent_name"].map(|key| text(&task[key]));
-        table.add_row([id, state(task), agent, of("cpus", text), of("mem", size), message(task)]);
+    for MeasuredTask { task, used } in &tasks {
+        table.add_row([
+            text(&task.id),
+            state(task),
+            text(&task.agent_name),
+            optional(
+                used.map(|used| format!("{} of {}", used.cpus, optional(cpus(&task.resources)))),
+            ),
+            optional(
+                used.map(|used| format!("{} of {}", size(used.mem as f64), mem(&task.resources))),
+            ),
+            message(task),
+        ]);
     }
     if !tasks.is_empty() {
         outln!("\n{table}");

@@ -28,7 +28,6 @@ use std::io::IsTerminal;
 use std::path::Path;
 use std::process::ExitCode;
 
-use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_cli::output::start_logging;
@@ -36,6 +35,7 @@ use synod_cli::target::Target;
 use synod_cli::{LogFormat, block_on, hosting, note};
 use synod_io::process::die_with_parent;
 use synod_tasks_agent::{Accounts, Config, Ending, Failures, Placement, Supervisor};
+use synod_tasks_client::api::{Delete, Done};
 use synod_tls::Connector;
 
 use args::{Command, Run, TasksArgs};
@@ -111,10 +111,10 @@ async fn dispatch(
         }
         Command::Address { name, watch: true } => watch::watch(&mut master()?, &name, json).await,
         Command::Address { name, watch: false } => {
-            Ok(show::lines(&master()?.about("addresses", &name).await?, "address", json))
+            Ok(show::lines(&master()?.about::<Vec<_>>("addresses", &name).await?, "address", json))
         }
         Command::Explain { name } => {
-            Ok(show::lines(&master()?.about("explain", &name).await?, "reason", json))
+            Ok(show::lines(&master()?.explain(&name).await?, "reason", json))
         }
         Command::Status { name: Some(name) } => show::status(&mut master()?, &name, json).await,
         Command::Status { name: None } => Ok(show::cluster(&master()?.overview(None).await?, json)),
@@ -145,7 +145,7 @@ async fn run_app(mut master: Master, run: Run, json: bool) -> Result<Exit> {
     app.check(&master).await?;
     let uris = files::submit(&master.nodes, master.timeout, &app.files, false).await?;
     let body = app.body(&name, &program, uris);
-    master.post("run", &body).await?;
+    master.post::<Done>("run", &body).await?;
     match waits {
         true => apps::wait(&mut master, &name, passes_code, json).await,
         false => apps::settle(&mut master, &name, json).await,
@@ -153,13 +153,13 @@ async fn run_app(mut master: Master, run: Run, json: bool) -> Result<Exit> {
 }
 
 async fn delete(mut master: Master, name: &str, json: bool) -> Result<Exit> {
-    master.post("scale", &json!({ "name": name, "instances": 0 })).await?;
+    master.scale(name, 0).await?;
     apps::settle(&mut master, name, json).await?;
-    master.post("delete", &json!({ "name": name })).await.map(|_| Exit::Done)
+    master.post("delete", &Delete { name: name.into() }).await.map(|Done {}| Exit::Done)
 }
 
 async fn scale(mut master: Master, name: &str, instances: u32, json: bool) -> Result<Exit> {
-    master.post("scale", &json!({ "name": name, "instances": instances })).await?;
+    master.scale(name, instances).await?;
     apps::settle(&mut master, name, json).await
 }
 

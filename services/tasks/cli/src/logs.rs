@@ -7,19 +7,22 @@ use std::fmt::Display;
 use std::io::Write;
 
 use jiff::Timestamp;
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
-use synod_cli::output::{bytes_as_json, escape_for_terminal, is_lost, print_json, write_raw};
+use synod_cli::output::{bytes_as_json, escape_for_terminal, is_lost, write_raw};
+use synod_tasks_client::api::{Overview, Task};
 use synod_tasks_client::http::Ask;
 use synod_tasks_client::link::Stamp;
+use synod_tasks_core::State;
 use tokio::time::Instant;
 
 pub(crate) use self::stamps::parse_since;
 use crate::apps::{EXPLAIN_AFTER, explanation, latest, pause};
 use crate::args::Logs;
 use crate::master::{Answer, Master, escape};
-use crate::show::{age, list, text};
+use crate::show::{age, optional, print_json, text};
 
 const STREAMS: [&str; 2] = ["stdout", "stderr"];
 /// Number of bytes, and of lines among them, that are shown from each log of a failed task.
@@ -35,13 +38,13 @@ pub(crate) async fn logs(master: &mut Master, mut args: Logs, json: bool) -> Res
     let failed = last_failed(&overview);
     if args.failed {
         let none = || Failure::new(Exit::No, format!("the master knows no failed task of {name}"));
-        args.name = text(&failed.ok_or_else(none)?["id"]);
+        args.name = failed.ok_or_else(none)?.id.to_string();
     }
 
     // In a crash loop, the latest task has often printed nothing yet. Its predecessor is described
     // on standard error, so that standard output has only the bytes of the latest one.
     let is_printed =
-        |task: &&Value| args.failed || latest(&overview).iter().any(|own| own["id"] == task["id"]);
+        |task: &&Task| args.failed || latest(&overview).iter().any(|own| own.id == task.id);
     if let Some(task) = failed.filter(|task| !is_printed(task) && is_current(&overview, task)) {
         note!("{}", describe_end(task));
         for line in last_lines(master, task).await {
@@ -67,41 +70,39 @@ pub(crate) async fn logs(master: &mut Master, mut args: Logs, json: bool) -> Res
 }
 
 /// The task that failed last, as far as the master remembers.
-fn last_failed(overview: &Value) -> Option<&Value> {
-    let app = &overview["apps"][0];
-    let is_service = app["is_over"] == false && app["schedule"].is_null();
-    let has_failed = |task: &&Value| match task["state"].as_str() {
-        Some("failed" | "error") => true,
-        Some("killed") => task["reason"] == "REASON_TASK_HEALTH_CHECK_STATUS_UPDATED",
+fn last_failed(overview: &Overview) -> Option<&Task> {
+    let is_service =
+        overview.apps.first().is_some_and(|app| !app.is_over && app.schedule.is_none());
+    let has_failed = |task: &&Task| match task.state {
+        State::Failed | State::Error => true,
+        State::Killed => task.reason.as_deref() == Some("REASON_TASK_HEALTH_CHECK_STATUS_UPDATED"),
         // A program that exits with 0 again and again is in a crash loop too.
-        Some("finished") => is_service && task["is_latest"] == false,
+        State::Finished => is_service && !task.is_latest,
         _ => false,
     };
     // Ages are whole seconds. Among equal ones, the master lists the latest end first.
-    let failed = list(&overview["tasks"]).iter().filter(has_failed);
-    failed.min_by_key(|task| task["age_s"].as_u64())
+    overview.tasks.iter().filter(has_failed).min_by_key(|task| task.age_s)
 }
 
 /// Whether the failure of a replaced task may still explain the state of its app.
-fn is_current(overview: &Value, failed: &Value) -> bool {
-    failed["age_s"].as_u64() < Some(RECENT_S)
-        && latest(overview).iter().any(|task| task["has_ended"] == false)
+fn is_current(overview: &Overview, failed: &Task) -> bool {
+    failed.age_s < RECENT_S && latest(overview).iter().any(|task| !task.has_ended)
 }
 
-fn describe_end(task: &Value) -> String {
-    let [id, message] = ["id", "message"].map(|field| text(&task[field]));
-    format!("{id} ended {} ago: {message}", age(&task["age_s"]))
+fn describe_end(task: &Task) -> String {
+    let message = optional(task.message.as_ref());
+    format!("{} ended {} ago: {message}", text(&task.id), age(task.age_s))
 }
 
 /// The last lines of a task's logs, with headings, for a message about its failure.
-pub(crate) async fn last_lines(master: &mut Master, task: &Value) -> Vec<String> {
-    let (id, mut lines) = (text(&task["id"]), Vec::new());
+pub(crate) async fn last_lines(master: &mut Master, task: &Task) -> Vec<String> {
+    let (id, mut lines) = (text(&task.id), Vec::new());
     for file in STREAMS {
         let tail = master.read(&log_route(task, file, -TAIL_BYTES)).await.unwrap_or_default();
         let tail = String::from_utf8_lossy(&tail);
         let skipped = tail.lines().count().saturating_sub(TAIL_LINES);
         lines.extend((!tail.is_empty()).then(|| format!("last lines of {file} of {id}:")));
-        lines.extend(tail.lines().skip(skipped).map(|line| format!("  {}", text(&line.into()))));
+        lines.extend(tail.lines().skip(skipped).map(|line| format!("  {}", text(line))));
     }
     lines
 }
@@ -109,7 +110,7 @@ pub(crate) async fn last_lines(master: &mut Master, task: &Value) -> Vec<String>
 /// The result of [`copy`].
 pub(crate) struct Copied {
     /// The last overview.
-    pub(crate) overview: Value,
+    pub(crate) overview: Overview,
     /// Whether there are tasks, and no agent has answered for any of them.
     is_unread: bool,
 }
@@ -133,22 +134,20 @@ pub(crate) async fn copy(master: &mut Master, args: &Logs, json: bool) -> Result
     let (mut is_explained, mut has_read) = (false, false);
     loop {
         let overview = master.overview(Some(name)).await?;
-        let (tasks, app) = (latest(&overview), &overview["apps"][0]);
-        if tasks.is_empty() && app.is_null() {
+        let (tasks, app) = (latest(&overview), overview.apps.first());
+        if tasks.is_empty() && app.is_none() {
             return Err(Failure::new(Exit::No, format!("there is no app or task {name}")));
         }
         let is_last = !args.follow
-            || app["is_over"]
-                .as_bool()
-                .unwrap_or_else(|| tasks.iter().all(|task| task["has_ended"] == true));
+            || app.map_or_else(|| tasks.iter().all(|task| task.has_ended), |app| app.is_over);
         if tasks.is_empty() && !is_explained && begin.elapsed() > EXPLAIN_AFTER {
             is_explained = true;
             note!("{}", explanation(master, name).await?);
         }
 
         for (task, file) in tasks.iter().flat_map(|task| STREAMS.map(|file| (*task, file))) {
-            let id = text(&task["id"]);
-            let position = positions.entry((text(&task["container"]), file)).or_default();
+            let id = text(&task.id);
+            let position = positions.entry((task.container.clone(), file)).or_default();
             if let Some(lines) = tail {
                 position.offset = start_of_tail(master, task, file, lines).await.unwrap_or(0);
             }
@@ -175,10 +174,21 @@ pub(crate) async fn copy(master: &mut Master, args: &Logs, json: bool) -> Result
     }
 }
 
+/// A line of `--json`.
+#[derive(Serialize)]
+struct Record<'a> {
+    task: &'a str,
+    stream: &'a str,
+    data: Value,
+    /// Absent without `--timestamps`, and null if the time is not known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time: Option<Option<String>>,
+}
+
 /// A task's stdout or stderr, during one poll.
 struct Log<'a> {
     master: &'a mut Master,
-    task: &'a Value,
+    task: &'a Task,
     file: &'static str,
     /// Whether no further poll follows.
     is_last: bool,
@@ -192,7 +202,7 @@ impl Log<'_> {
         args: &Logs,
         position: &mut Position,
     ) -> Result<Option<(Vec<u8>, Option<Vec<Stamp>>)>> {
-        let (id, file) = (text(&self.task["id"]), self.file);
+        let (id, file) = (text(&self.task.id), self.file);
         let (bytes, next) = loop {
             let route = log_route(self.task, file, position.offset);
             let Some(Answer { bytes, next: Some(next) }) = self.read(&route).await else {
@@ -225,15 +235,14 @@ impl Log<'_> {
         if !self.is_last {
             return self.master.ask(route, Ask::Get).await.ok();
         }
-        let (id, file) = (text(&self.task["id"]), self.file);
+        let (id, file) = (text(&self.task.id), self.file);
         self.insist(route).await.inspect_err(|error| note!("{file} of {id}: {}", error.what)).ok()
     }
 
     /// Repeats a request while the task's agent is expected back.
     async fn insist(&mut self, route: &str) -> Result<Answer> {
         let begin = Instant::now();
-        let is_away =
-            self.task["state"] == "unreachable" || self.task["state"] == "gone_by_operator";
+        let is_away = matches!(self.task.state, State::Unreachable | State::GoneByOperator);
         loop {
             match self.master.ask(route, Ask::Get).await {
                 Err(failure)
@@ -251,7 +260,7 @@ impl Log<'_> {
     /// The offset of the first output at or after both `offset` and `since`, and the stamps of the
     /// piece that begins there.
     async fn times(&mut self, offset: u64, since: Timestamp) -> Result<(u64, Vec<Stamp>)> {
-        let (id, file) = (text(&self.task["id"]), self.file);
+        let (id, file) = (text(&self.task.id), self.file);
         let fail = |why: String| Failure::new(Exit::NotDone, format!("{file} of {id}: {why}"));
         let query = log_query(self.task, file, offset);
         let route = format!("times?{query}&since_ms={}", since.as_millisecond().max(0));
@@ -262,17 +271,20 @@ impl Log<'_> {
 
     /// Prints the piece that ends at `position`.
     fn print(&self, bytes: &[u8], stamps: Option<&[Stamp]>, position: &mut Position, json: bool) {
-        let record = |bytes: &[u8]| json!({ "task": text(&self.task["id"]), "stream": self.file, "data": bytes_as_json(bytes) });
+        let record = |bytes: &[u8], time| Record {
+            task: &self.task.id,
+            stream: self.file,
+            data: bytes_as_json(bytes),
+            time,
+        };
         let Some(stamps) = stamps else {
-            return if json { print_json(&record(bytes)) } else { write(self.file, bytes) };
+            return if json { print_json(&record(bytes, None)) } else { write(self.file, bytes) };
         };
 
         let mut stamped = Vec::new();
         for (time, line) in stamps::lines(bytes, position.offset - bytes.len() as u64, stamps) {
             if json {
-                let mut record = record(line);
-                record["time"] = time.into();
-                print_json(&record);
+                print_json(&record(line, Some(time)));
                 continue;
             }
             if !position.is_in_line {
@@ -287,7 +299,7 @@ impl Log<'_> {
 
 /// The offset at which the last `lines` of a log begin. The log is read backwards, so the cost does not
 /// depend on its length.
-async fn start_of_tail(master: &mut Master, task: &Value, file: &str, lines: u32) -> Option<u64> {
+async fn start_of_tail(master: &mut Master, task: &Task, file: &str, lines: u32) -> Option<u64> {
     const STEP_BYTES: u64 = 64 << 10;
     let end = master.ask(&log_route(task, file, i64::MAX), Ask::Get).await.ok()?.next?;
     if lines == 0 {
@@ -323,12 +335,12 @@ async fn start_of_tail(master: &mut Master, task: &Value, file: &str, lines: u32
 }
 
 /// The route of a task's log. A negative offset counts from its end.
-fn log_route(task: &Value, file: &str, offset: impl Display) -> String {
+fn log_route(task: &Task, file: &str, offset: impl Display) -> String {
     format!("log?{}", log_query(task, file, offset))
 }
 
-fn log_query(task: &Value, file: &str, offset: impl Display) -> String {
-    let [agent, container] = ["agent", "container"].map(|key| escape(&text(&task[key])));
+fn log_query(task: &Task, file: &str, offset: impl Display) -> String {
+    let (agent, container) = (escape(&task.agent), escape(&task.container));
     format!("agent={agent}&container={container}&file={file}&offset={offset}")
 }
 

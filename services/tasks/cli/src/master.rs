@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::hosting::how_to_add;
+use synod_tasks_client::api::{Done, Overview, Scale, refusal, to_json};
 use synod_tasks_client::http::{Ask, Masters, Response, body};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -86,8 +88,7 @@ impl Master {
             Ok(answer) => return Ok(answer),
             Err(refused) => refused,
         };
-        let body = serde_json::from_slice::<Value>(&bytes).unwrap_or_default();
-        Err(match (code.as_u16(), body["error"].as_str()) {
+        Err(match (code.as_u16(), refusal(&bytes).as_deref()) {
             (404, None) => {
                 Failure::usage(format!("this cluster does not host tasks; {}", how_to_add("tasks")))
             }
@@ -104,27 +105,44 @@ impl Master {
         Ok(self.ask(route, Ask::Get).await?.bytes)
     }
 
-    pub(crate) async fn get(&mut self, route: &str) -> Result<Value> {
+    pub(crate) async fn get<T: DeserializeOwned>(&mut self, route: &str) -> Result<T> {
         parse(&self.read(route).await?)
     }
 
-    pub(crate) async fn about(&mut self, route: &str, name: &str) -> Result<Value> {
+    pub(crate) async fn about<T: DeserializeOwned>(
+        &mut self,
+        route: &str,
+        name: &str,
+    ) -> Result<T> {
         self.get(&format!("{route}?name={}", escape(name))).await
     }
 
-    pub(crate) async fn overview(&mut self, name: Option<&str>) -> Result<Value> {
+    pub(crate) async fn overview(&mut self, name: Option<&str>) -> Result<Overview> {
         match name {
             Some(name) => self.about("overview", name).await,
             None => self.get("overview").await,
         }
     }
 
-    pub(crate) async fn post(&mut self, route: &str, body: &Value) -> Result<Value> {
-        parse(&self.ask(route, Ask::Post(body)).await?.bytes)
+    /// The reasons why an app, a framework or a task is in its state.
+    pub(crate) async fn explain(&mut self, name: &str) -> Result<Vec<String>> {
+        self.about("explain", name).await
+    }
+
+    pub(crate) async fn scale(&mut self, name: &str, instances: u32) -> Result<Done> {
+        self.post("scale", &Scale { name: name.into(), instances }).await
+    }
+
+    pub(crate) async fn post<T: DeserializeOwned>(
+        &mut self,
+        route: &str,
+        body: &impl Serialize,
+    ) -> Result<T> {
+        parse(&self.ask(route, Ask::Post(&to_json(body))).await?.bytes)
     }
 }
 
-fn parse(response: &[u8]) -> Result<Value> {
+pub(crate) fn parse<T: DeserializeOwned>(response: &[u8]) -> Result<T> {
     serde_json::from_slice(response).map_err(|error| {
         Failure::unreachable(format!("the response is not from a synod master: {error}"))
     })

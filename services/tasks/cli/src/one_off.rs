@@ -6,6 +6,7 @@ use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::note;
 use synod_io::random;
+use synod_tasks_client::api::Done;
 use synod_tasks_client::app_task::APP_LABEL;
 
 use crate::app_file::AppFile;
@@ -57,8 +58,8 @@ pub(crate) async fn run(master: &mut Master, file: AppFile, run: Run, json: bool
     definition.check(master).await?;
     let uris = files::submit(&master.nodes, master.timeout, &definition.files, false).await?;
     let mut body = definition.body(&name, &Program::Arguments(run.command), uris);
-    body["task"]["labels"] = json!({ "labels": [{ "key": APP_LABEL, "value": app }] });
-    master.post("run", &body).await?;
+    body.task["labels"] = json!({ "labels": [{ "key": APP_LABEL, "value": app }] });
+    master.post::<Done>("run", &body).await?;
     if !json {
         note!("the command runs as {name}");
     }

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::{note, outln};
 use synod_io::duration;
 use tokio::time::Instant;
 
 use crate::args::Follow;
-use crate::show::{list, text};
+use crate::show::text;
 
 /// Time without progress after which the reason is worth printing.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
@@ -51,9 +50,9 @@ impl<Step: PartialEq> Progress<Step> {
         Ok(!self.is_quiet && !self.is_explained && self.changed_at.elapsed() > EXPLAIN_AFTER)
     }
 
-    pub(crate) fn explain(&mut self, lines: &Value) {
+    pub(crate) fn explain(&mut self, lines: &[String]) {
         self.is_explained = true;
-        list(lines).iter().for_each(|line| note!("{}", text(line)));
+        lines.iter().for_each(|line| note!("{}", text(line)));
     }
 }
 

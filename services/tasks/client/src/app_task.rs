@@ -8,8 +8,8 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
+use crate::api::refusal;
 use crate::http::{Ask, Masters, body};
 use crate::read::{Field, Result};
 
@@ -181,8 +181,7 @@ pub async fn fetch(
         return Ok(Ok(value));
     }
 
-    let error: Value = serde_json::from_slice(&value).unwrap_or_default();
-    let why = error["error"].as_str().unwrap_or(status.as_str()).to_owned();
+    let why = refusal(&value).unwrap_or_else(|| status.as_str().to_owned());
     if status.is_server_error() { Err(io::Error::other(why)) } else { Ok(Err((status, why))) }
 }
 

@@ -12,8 +12,7 @@ use synod_tasks_core::Digest;
 
 use crate::read::{Field, Result};
 
-/// Declares a file: `{"sha256": …, "pieces": [[SHA256, BYTES], …]}`. The response lists the digests of
-/// the pieces that are `missing`.
+/// Takes a [`DeclareFile`](crate::api::DeclareFile), and responds with the pieces that are missing.
 pub const DECLARE_ROUTE: &str = "/tasks/files/declare";
 /// Takes a piece of the file `/SHA256` as the body.
 pub const PIECE_ROUTE: &str = "/tasks/files/piece";

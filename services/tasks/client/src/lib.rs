@@ -3,6 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`http`] | requests, and finding the master among the nodes |
+//! | [`api`] | the JSON of the routes for apps |
 //! | [`link`] | the connection between an agent and the master |
 //! | [`recordio`] | the event streams of Mesos |
 //! | [`read`], [`mod@write`] | conversion between Mesos v1 JSON and the types of [`synod_tasks_core`] |
@@ -14,6 +15,7 @@
 //! | [`confirm`] | asking an agent which app has a port |
 //! | [`unsupported`] | the parts of that JSON that are refused |
 
+pub mod api;
 pub mod app_task;
 pub mod command;
 pub mod confirm;

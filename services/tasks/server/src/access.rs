@@ -10,9 +10,9 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use serde_json::Value;
 use synod_http::{Caller, refuse};
 use synod_rights::{AUTH, KV, Kind, NODE, Names, Need, Permission, ROOT};
+use synod_tasks_client::api::Submit;
 use synod_tasks_client::app_task::AppTask;
 use synod_tasks_client::files::{DECLARE_ROUTE, DOWNLOAD_ROUTE, PIECE_ROUTE};
 use synod_tasks_client::{exec, link};
@@ -22,7 +22,7 @@ use crate::request::Answer;
 
 pub(crate) const SERVICE: &str = "tasks";
 /// Lower ports are reserved for the system, as they are for the users of a machine.
-const FIRST_OPEN_PORT: u64 = 1_024;
+const FIRST_OPEN_PORT: u16 = 1_024;
 
 /// The routes that check the names of apps themselves. Each needs the layer [`require_some`].
 pub(crate) const BY_NAME: [&str; 16] = [
@@ -174,20 +174,19 @@ impl Access {
     }
 
     /// Confines a submitted app to what its submitter may do.
-    pub(crate) fn confine(&self, app: &Value) -> Answer<()> {
+    pub(crate) fn confine(&self, app: &Submit) -> Answer<()> {
         let Some(name) = self.confined_user() else { return Ok(()) };
         let deny = |what: &str| {
             let why =
                 format!("{what} needs write on all of {SERVICE}, and {name} has only a prefix");
             Err(self.caller.deny(why).into_response())
         };
-        let port = app["port"].as_f64().or_else(|| app["port"].as_str()?.parse().ok());
-        if port.is_some_and(|port| port < FIRST_OPEN_PORT as f64) {
+        if app.port.is_some_and(|port| port < FIRST_OPEN_PORT) {
             return deny("a port below 1024");
         }
 
         // Another account may be able to read the node's key, which would give her every right.
-        match app["task"]["command"]["user"].as_str() {
+        match app.task["command"]["user"].as_str() {
             Some(user) if ![name, own_user::REQUEST].contains(&user) => {
                 deny("a task of another user")
             }

@@ -7,6 +7,7 @@ use synod_io::random;
 use synod_lifecycle::Problem;
 use synod_rights::Kind;
 use synod_sandbox::isolation;
+use synod_tasks_client::api::Submit;
 use synod_tasks_client::app_task::{APP_LABEL, AppTask};
 use synod_tasks_client::read::Field;
 use synod_tasks_core::own_user::{self, APP_UIDS, REQUEST};
@@ -59,22 +60,26 @@ impl<'a> Case<'a> {
 }
 
 /// Writes the user into the body of a submitted app.
-pub(crate) async fn choose_user(master: &AtMaster, access: &Access, app: &mut Value) -> Answer<()> {
-    let named = user_in(&app["task"]).to_owned();
+pub(crate) async fn choose_user(
+    master: &AtMaster,
+    access: &Access,
+    app: &mut Submit,
+) -> Answer<()> {
+    let named = user_in(&app.task).to_owned();
     // A caller who could choose a uid could read the files and secrets of its app.
     if named.starts_with('@') && named != REQUEST {
         return Err(bad(format!("the user must be an account, or {REQUEST}")));
     }
 
     // A one-off task shares the user of the app in its label. The caller checks the right to that app.
-    let mut labels = app["task"]["labels"]["labels"].as_array().into_iter().flatten();
+    let mut labels = app.task["labels"]["labels"].as_array().into_iter().flatten();
     let shared = labels.find(|label| label["key"] == APP_LABEL).map(|label| &label["value"]);
     let shared = shared.and_then(Value::as_str).map(AppName::from);
-    let name: AppName = app["name"].as_str().unwrap_or_default().into();
-    let request = app["request"].as_u64();
+    let name = AppName::from(app.name.as_str());
+    let request = app.request;
 
     // Invalid settings are refused when the app is read.
-    let task = AppTask::read(Field("task", &app["task"])).unwrap_or_default();
+    let task = AppTask::read(Field("task", &app.task)).unwrap_or_default();
     let access = access.clone();
     // The check reads the disk, so it stays off the master's thread.
     let isolates = isolation::is_required();
@@ -99,7 +104,7 @@ pub(crate) async fn choose_user(master: &AtMaster, access: &Access, app: &mut Va
     let user = master.look(choose).await?;
 
     // An app without a command is refused when it is read.
-    let command = app.pointer_mut("/task/command").and_then(Value::as_object_mut);
+    let command = app.task.get_mut("command").and_then(Value::as_object_mut);
     if let Some(command) = command.filter(|_| !user.is_empty()) {
         command.insert("user".into(), user.into());
     }

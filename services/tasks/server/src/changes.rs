@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use synod_tasks_client::api::Change;
 use synod_tasks_client::app_task::AppTask;
 use synod_tasks_client::files::STORED;
 use synod_tasks_client::read::Field;
@@ -16,13 +17,13 @@ const DIGEST_DIGITS: usize = 12;
 
 type Keys = BTreeMap<String, String>;
 
-/// `{"key", "old", "new"}` for each key that would change. A value that is not set is null.
+/// The keys that would change.
 pub(crate) fn changes(
     app: Option<&App>,
     spec: &AppSpec,
     settings: UpdateSettings,
     options: &AppOptions,
-) -> Value {
+) -> Vec<Change> {
     let mut old = match app {
         Some(app) => describe(&app.spec, app.instances, app.settings(), app.options()),
         None => describe_settings(UpdateSettings::default_for(spec)),
@@ -37,7 +38,11 @@ pub(crate) fn changes(
     let keys: BTreeSet<_> = old.keys().chain(new.keys()).collect();
     keys.into_iter()
         .filter(|key| old.get(*key) != new.get(*key))
-        .map(|key| json!({ "key": key, "old": old.get(key), "new": new.get(key) }))
+        .map(|key| Change {
+            key: key.clone(),
+            old: old.get(key).cloned(),
+            new: new.get(key).cloned(),
+        })
         .collect()
 }
 

@@ -14,12 +14,12 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Extension, Router};
 use futures_util::stream::{StreamExt, iter};
-use serde_json::json;
 use synod_consensus::Outcome;
 use synod_http::{refuse, refuse_over_quota};
 use synod_io::task::spawn_blocking;
 use synod_io::{clock, size};
 use synod_tasks_agent::FileSettings;
+use synod_tasks_client::api::{DeclareFile, Done, MissingPieces};
 use synod_tasks_client::files::{
     DECLARE_ROUTE, DOWNLOAD_ROUTE, Hasher, MAX_FILE_BYTES, MAX_PIECE_BYTES, MIN_PIECE_BYTES,
     PIECE_ROUTE, read_digest, stored_in,
@@ -33,7 +33,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 use crate::pump::Front;
-use crate::request::{Answer, AtMaster, bad, json, posted};
+use crate::request::{Answer, AtMaster, bad, posted, posted_as, respond};
 
 /// Maximum pieces on their way into the log. It bounds memory, and the delay of the master's own writes.
 const MAX_PIECES_IN_FLIGHT: usize = 8;
@@ -86,11 +86,10 @@ async fn write(front: &Front, command: &FileCommand, contents: &[u8]) -> Answer<
     }
 }
 
-fn read_pieces(pieces: Field<'_>) -> read::Result<Arc<[PieceId]>> {
-    let pieces = pieces.each(|piece| {
-        let digest = read_digest(Field("pieces", &piece.1[0]))?;
-        Ok(PieceId { digest, bytes: Field("pieces", &piece.1[1]).count()? })
-    })?;
+fn read_pieces(pieces: &[(String, u32)]) -> read::Result<Arc<[PieceId]>> {
+    let pieces =
+        pieces.iter().map(|(digest, bytes)| Ok(PieceId { digest: digest.parse()?, bytes: *bytes }));
+    let pieces = pieces.collect::<read::Result<Vec<_>>>()?;
     let is_valid = pieces.len() <= MAX_PIECES
         && pieces.iter().all(|piece| piece.bytes as usize <= MAX_PIECE_BYTES)
         && pieces.iter().map(|piece| u64::from(piece.bytes)).sum::<u64>() <= MAX_FILE_BYTES;
@@ -102,9 +101,9 @@ async fn declare(
     Extension(uploads): Extension<Arc<Uploads>>,
     request: Request,
 ) -> Answer {
-    let (_, body) = posted(request).await?;
-    let file = read_digest(Field("sha256", &body["sha256"])).map_err(bad)?;
-    let pieces = read_pieces(Field("pieces", &body["pieces"])).map_err(bad)?;
+    let DeclareFile { sha256, pieces } = posted_as(request).await?;
+    let file: Digest = sha256.parse().map_err(bad)?;
+    let pieces = read_pieces(&pieces).map_err(bad)?;
     remove_if_wrong(&front, file, &pieces).await?;
     let (at_ms, limit_bytes) = (clock::stamp_ms(), uploads.limit_bytes);
     let command = FileCommand::Declare { file, pieces, at_ms, limit_bytes };
@@ -125,7 +124,7 @@ async fn declare(
         return Err(refuse(StatusCode::CONFLICT, why));
     };
     let missing = Vec::from_iter(missing.iter().map(|piece| piece.digest.to_string()));
-    Ok(json(&json!({ "missing": missing })))
+    Ok(respond(&MissingPieces { missing }))
 }
 
 /// Drops the oldest kept versions of apps and repeats the declaration of `file`, if that makes it fit.
@@ -204,7 +203,7 @@ async fn fill(
     let piece = PieceId { digest: Hasher::digest(&contents), bytes: contents.len() as u32 };
     let command = FileCommand::Fill { file: Some(file), piece, at_ms: clock::stamp_ms() };
     write(&front, &command, &contents).await?;
-    Ok(json(&json!({})))
+    Ok(respond(&Done {}))
 }
 
 /// Any node that has the file sends it. Only the master responds with 404, because a follower may be behind.

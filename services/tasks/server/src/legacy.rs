@@ -8,6 +8,7 @@ use axum::Router;
 use axum::http::Uri;
 use axum::routing::{get, post};
 use serde_json::{Value, json};
+use synod_tasks_client::api::to_json;
 use synod_tasks_client::write::{self, sparse, units};
 use synod_tasks_core::{
     AgentId, AgentView, BUILT_IN, Cluster, FrameworkId, FrameworkView, Offer, Report, Resources,
@@ -139,7 +140,10 @@ fn unreserved(resources: &Resources) -> Resources {
 
 /// Like [`state::flat`], with the four standard resources always present.
 fn flat(resources: &Resources) -> Value {
-    write::merged(r#"{"cpus":0.0,"gpus":0.0,"mem":0.0,"disk":0.0}"#, state::flat(resources))
+    write::merged(
+        r#"{"cpus":0.0,"gpus":0.0,"mem":0.0,"disk":0.0}"#,
+        to_json(&state::flat(resources)),
+    )
 }
 
 async fn tasks(master: AtMaster, uri: Uri) -> Answer {

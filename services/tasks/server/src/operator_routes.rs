@@ -6,11 +6,13 @@ use axum::extract::Request;
 use axum::http::header::{CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderName, StatusCode, Uri};
 use axum::response::IntoResponse;
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 use synod_http::refuse;
 use synod_io::random;
 use synod_lifecycle::FeatureLevel;
 use synod_rights::Kind;
+use synod_tasks_client::api::{Delete, Done, Scale, Submit, read_request};
 use synod_tasks_client::app_task::{APP_LABEL, AppTask};
 use synod_tasks_client::command::Launchable;
 use synod_tasks_client::link::Read;
@@ -18,14 +20,13 @@ use synod_tasks_client::read::{Field, Result};
 use synod_tasks_client::unsupported::check_task;
 use synod_tasks_core::master::Input;
 use synod_tasks_core::{
-    AppName, AppOptions, AppSpec, Cluster, ContainerId, Order, Resource, Restart, Schedule, Text,
-    check_name,
+    AppOptions, AppSpec, Cluster, ContainerId, Order, Resource, Restart, Schedule, check_name,
 };
 
 use crate::access::Access;
 use crate::agents::AgentRequest;
 use crate::periodic::Times;
-use crate::request::{Answer, AtMaster, bad, json, parameter, posted};
+use crate::request::{Answer, AtMaster, bad, parameter, posted, respond};
 use crate::{accounts, overview, watch};
 
 const MAX_APP_BYTES: usize = 64 << 10;
@@ -41,14 +42,16 @@ pub(crate) async fn overview(master: AtMaster, access: Access, uri: Uri) -> Answ
         access.require(Kind::Read, name)?;
     }
     master
-        .look(move |cluster| json(&overview::overview(cluster, &front, &access, name.as_deref())))
+        .look(move |cluster| {
+            respond(&overview::overview(cluster, &front, &access, name.as_deref()))
+        })
         .await
 }
 
 pub(crate) async fn addresses(master: AtMaster, access: Access, uri: Uri) -> Answer {
     let name = needed(&uri, "name").map_err(bad)?;
     let cluster = master.look(Cluster::clone).await?;
-    Ok(json(&json!(watch::addresses(&master.0, &cluster, &access, &name).await?)))
+    Ok(respond(&watch::addresses(&master.0, &cluster, &access, &name).await?))
 }
 
 #[allow(clippy::result_large_err, reason = "the error is the response, and is moved once")]
@@ -58,7 +61,7 @@ pub(crate) async fn explain(master: AtMaster, access: Access, uri: Uri) -> Answe
         access.require_sight(cluster, &name)?;
         let missing =
             || refuse(StatusCode::NOT_FOUND, format!("there is no app, framework or task {name}"));
-        cluster.explain(&name).map(|lines| json(&json!(lines))).ok_or_else(missing)
+        cluster.explain(&name).map(|lines| respond(&lines)).ok_or_else(missing)
     };
     master.look(explain).await?
 }
@@ -108,12 +111,11 @@ pub(crate) async fn run(master: AtMaster, access: Access, request: Request) -> A
     let Submission { spec, options, .. } = Submission::read(&master, &access, request).await?;
     let _memory = master.reserve(&spec.json)?;
     master.change(|reply| Input::Order(reply, Order::Run { spec, options })).await?;
-    Ok(json(&json!({})))
+    Ok(respond(&Done {}))
 }
 
 pub(crate) async fn scale(master: AtMaster, access: Access, request: Request) -> Answer {
-    let (name, body) = posted_app(&access, request).await?;
-    let instances = Field("call", &body).at("instances").count().map_err(bad)?;
+    let Scale { name, instances } = posted_app(&access, request).await?;
     if instances > 0 {
         // A restore leaves all apps stopped, and they would start without their data.
         if !master.0.cluster.borrow().unrestored.is_empty() {
@@ -124,45 +126,56 @@ pub(crate) async fn scale(master: AtMaster, access: Access, request: Request) ->
     }
     let order = Order::Scale(name, instances);
     master.change(|reply| Input::Order(reply, order)).await?;
-    Ok(json(&json!({})))
+    Ok(respond(&Done {}))
 }
 
 /// Removes an app that has ended.
 pub(crate) async fn delete(master: AtMaster, access: Access, request: Request) -> Answer {
-    let (name, _) = posted_app(&access, request).await?;
+    let Delete { name } = posted_app(&access, request).await?;
     master.change(|reply| Input::Order(reply, Order::Forget(name))).await?;
-    Ok(json(&json!({})))
+    Ok(respond(&Done {}))
 }
 
-/// The name and the body of a request to change an app, if the caller may do that.
-pub(crate) async fn posted_app(access: &Access, request: Request) -> Answer<(AppName, Value)> {
+/// The body of a request to change an app, if the caller may do that.
+pub(crate) async fn posted_app<T: DeserializeOwned>(
+    access: &Access,
+    request: Request,
+) -> Answer<T> {
+    read_request(&permitted_body(access, request).await?).map_err(bad)
+}
+
+/// A caller without the right is refused, whatever else is wrong with the body.
+async fn permitted_body(access: &Access, request: Request) -> Answer<Value> {
     let (_, body) = posted(request).await?;
-    let name: AppName = Field("call", &body).at("name").name().map_err(bad)?;
-    access.require(Kind::Write, &name)?;
-    Ok((name, body))
+    access.require(Kind::Write, Field("call", &body).at("name").name().map_err(bad)?)?;
+    Ok(body)
 }
 
 /// The definition of an app that its caller may submit.
 pub(crate) struct Submission {
-    pub(crate) body: Value,
+    pub(crate) body: Submit,
     pub(crate) spec: Arc<AppSpec>,
     pub(crate) options: AppOptions,
 }
 
 impl Submission {
     pub(crate) async fn read(master: &AtMaster, access: &Access, request: Request) -> Answer<Self> {
-        let (_, mut body) = posted_app(access, request).await?;
+        let body = permitted_body(access, request).await?;
+        if body.to_string().len() > MAX_APP_BYTES {
+            return Err(bad("the description of an app may have at most 64 KiB"));
+        }
+        let mut body: Submit = read_request(&body).map_err(bad)?;
         access.confine(&body)?;
         accounts::choose_user(master, access, &mut body).await?;
-        let app = Field("app", &body);
-        let (spec, mut options) = (read_app(app).map_err(bad)?, read_options(app).map_err(bad)?);
-        let task = AppTask::read(app.at("task")).map_err(bad)?;
+        let spec = read_app(&body).map_err(bad)?;
+        let mut options = read_options(&body).map_err(bad)?;
+        let task = AppTask::read(Field("task", &body.task)).map_err(bad)?;
         if let Some(user) = &task.identity {
             master.0.check_identity(user).await?;
         }
         access.require_secrets(&task)?;
         master.require_identity_of(access, spec.name.clone()).await?;
-        for name in labelled_apps(app.at("task")).map_err(bad)? {
+        for name in labelled_apps(&body.task).map_err(bad)? {
             // The label gives a task the account of that app, and so its files and secrets.
             access.require(Kind::Write, name)?;
             master.require_identity_of(access, name.into()).await?;
@@ -183,8 +196,8 @@ impl Submission {
 }
 
 /// The values of a task's labels [`APP_LABEL`].
-fn labelled_apps(task: Field<'_>) -> Result<Vec<&str>> {
-    let labels = task.1["labels"]["labels"].as_array().into_iter().flatten();
+fn labelled_apps(task: &Value) -> Result<Vec<&str>> {
+    let labels = task["labels"]["labels"].as_array().into_iter().flatten();
     let values = labels.filter(|label| label["key"] == APP_LABEL).map(|label| &label["value"]);
     // Rights are checked up to the first dot, so a value with one could stand for two names.
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_".contains(letter);
@@ -195,76 +208,56 @@ fn labelled_apps(task: Field<'_>) -> Result<Vec<&str>> {
     names.ok_or_else(|| format!("the label {APP_LABEL} must be the name of an app"))
 }
 
-fn read_options(app: Field<'_>) -> Result<AppOptions> {
+fn read_options(app: &Submit) -> Result<AppOptions> {
     let mut options = AppOptions::default();
-    options.port = app.at("port").maybe(Field::count)?;
-    options.replace_after_ms = app.at("replace_after_ms").maybe(Field::count)?;
-    options.time_limit_ms = app.at("time_limit_ms").maybe(Field::count)?;
-    options.schedule =
-        match (app.at("schedule").maybe(Field::text)?, app.at("time_zone").maybe(Field::name)?) {
-            (None, None) => None,
-            (None, Some(_)) => return Err("'time_zone' needs a 'schedule'".into()),
-            (Some(cron), zone) => Some(Schedule {
-                cron: cron.into(),
-                time_zone: zone.unwrap_or_else(|| "UTC".into()),
-            }),
-        };
+    options.port = app.port;
+    options.replace_after_ms = app.replace_after_ms;
+    options.time_limit_ms = app.time_limit_ms;
+    options.schedule = match (app.schedule.clone(), app.time_zone.clone()) {
+        (None, None) => None,
+        (None, Some(_)) => return Err("'time_zone' needs a 'schedule'".into()),
+        (Some(cron), zone) => {
+            Some(Schedule { cron, time_zone: zone.unwrap_or_else(|| "UTC".into()) })
+        }
+    };
     if let Some(schedule) = &options.schedule {
         Times::check(schedule)?;
     }
     Ok(options)
 }
 
-/// The name at `key` in the body of a `POST`.
-pub(crate) async fn posted_name<T: for<'a> From<&'a str>>(
-    request: Request,
-    key: &str,
-) -> Answer<T> {
-    let (_, body) = posted(request).await?;
-    Field("call", &body).at(key).name().map_err(bad)
-}
-
-/// The entries of an object, which may be missing.
-fn entries<'a, T>(
-    object: Field<'a>,
-    read: impl Fn(Field<'a>) -> Result<T>,
-) -> Result<Vec<(Text, T)>> {
-    let entries =
-        object.maybe(Field::object)?.and_then(|field| field.1.as_object()).into_iter().flatten();
-    entries
-        .map(|(key, value)| {
-            check_name("a key", key)
-                .and_then(|()| Ok((key.as_str().into(), read(Field(key, value))?)))
-        })
-        .collect()
-}
-
-fn read_app(app: Field<'_>) -> Result<AppSpec> {
-    if app.1.to_string().len() > MAX_APP_BYTES {
-        return Err("the description of an app may have at most 64 KiB".into());
+fn read_app(app: &Submit) -> Result<AppSpec> {
+    let task = Field("task", &app.task);
+    Launchable::read(task)?;
+    check_task(task, false)?;
+    for key in app.resources.keys().chain(app.attributes.keys()) {
+        check_name("a key", key)?;
     }
-    Launchable::read(app.at("task"))?;
-    check_task(app.at("task"), false)?;
-    let scalars = entries(app.at("resources"), Field::thousandths)?;
+    for (key, value) in &app.attributes {
+        check_name(&format!("'{key}'"), value)?;
+    }
+
+    let resources = app.resources.iter();
+    let resources = resources
+        .map(|(name, amount)| Ok(Resource::scalar(name, Field(name, amount).thousandths()?)));
     let mut spec = AppSpec {
-        name: app.at("name").name()?,
-        request: app.at("request").maybe(Field::count)?.unwrap_or_else(random::u64),
-        role: app.at("role").maybe(Field::name)?.unwrap_or_else(|| "*".into()),
-        resources: scalars.iter().map(|(name, amount)| Resource::scalar(name, *amount)).collect(),
-        ports: app.at("ports").maybe(Field::count)?.unwrap_or(0),
-        instances: app.at("instances").maybe(Field::count)?.unwrap_or(1),
-        restart: match app.at("restart").maybe(Field::text)? {
+        name: app.name.as_str().into(),
+        request: app.request.unwrap_or_else(random::u64),
+        role: app.role.clone().unwrap_or_else(|| "*".into()),
+        resources: resources.collect::<Result<_>>()?,
+        ports: app.ports,
+        instances: app.instances.unwrap_or(1),
+        restart: match app.restart.as_deref() {
             Some("always") => Restart::Always,
             Some("on-failure") | None => Restart::OnFailure,
             Some("never") => Restart::Never,
             Some(_) => return Err("'restart' must be always, on-failure or never".into()),
         },
-        attributes: entries(app.at("attributes"), Field::name)?,
-        json: app.at("task").1.to_string().into(),
+        attributes: app.attributes.clone().into_iter().collect(),
+        json: app.task.to_string().into(),
     };
-    if app.at("restart").given().is_none() {
-        spec.restart =
-            Restart::default_for(spec.is_service(), app.at("schedule").given().is_some());
+    if app.restart.is_none() {
+        spec.restart = Restart::default_for(spec.is_service(), app.schedule.is_some());
     }
     if spec.resources.is_empty() || spec.ports > MAX_PORTS {
         return Err(format!("an app needs some resources, and {MAX_PORTS} ports at most"));

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use serde_json::{Value, json};
 use synod_rights::Kind;
-use synod_tasks_client::write::{self, units};
+use synod_tasks_client::api::{self, AgentState, Overview};
+use synod_tasks_client::write::units;
 use synod_tasks_core::{
     AgentId, AgentView, App, Cluster, ContainerId, Report, Standing, Task, Text,
 };
@@ -15,7 +15,7 @@ use crate::owners::name_of;
 use crate::periodic::next_run;
 use crate::pump::Front;
 use crate::state::{flat, used};
-use crate::updates::mode;
+use crate::updates::{mode, progress};
 
 /// Further tasks are only counted.
 const MAX_TASKS: usize = 10_000;
@@ -108,124 +108,136 @@ pub(crate) fn listed(cluster: &Cluster, access: &Access, name: &str) -> Vec<List
         .collect()
 }
 
-fn task(cluster: &Cluster, names: &Names<'_>, agent: &AgentId, report: &Report) -> Value {
+fn task(cluster: &Cluster, names: &Names<'_>, agent: &AgentId, report: &Report) -> api::Task {
     let Report { task, status, .. } = report;
     let app = cluster.registry.apps.get(&(*task.name).into());
     let instance = task.key.1.split('.').nth(1).and_then(|number| number.parse().ok());
     let slot = app.zip(instance).and_then(|(app, instance)| app.slots.get(&instance));
-    json!({
-        "id": task.key.1,
-        "name": task.name,
-        "framework": task.key.0,
-        "agent": agent,
-        "agent_name": names.get(agent).map_or(&**agent, String::as_str),
-        "version": cluster.version_of(&task.key),
-        "container": task.container.to_string(),
-        "state": write::state(status.state)["TASK_".len()..].to_lowercase(),
-        "is_connected": cluster.agents.get(agent).is_some_and(|agent| agent.link.is_some()),
-        "has_ended": !report.is_live(),
-        "is_latest": slot.is_some_and(|slot| slot.task.key == task.key),
-        "is_stopping": report.is_live() && cluster.is_stopping(agent, &task.key),
-        "healthy": status.healthy,
-        "restarts": status.restarts(),
-        "reason": status.reason,
-        "message": status.message,
-        "age_s": cluster.now_ms.saturating_sub(status.at_ms) / 1_000,
-        "resources": flat(&task.resources),
-        "addresses": Value::from_iter(addresses_of(cluster, agent, report)),
-    })
+    api::Task {
+        id: task.key.1.clone(),
+        name: task.name.clone(),
+        framework: task.key.0.clone(),
+        agent: agent.clone(),
+        agent_name: names.get(agent).map_or(&**agent, String::as_str).into(),
+        version: cluster.version_of(&task.key),
+        container: task.container.to_string(),
+        state: status.state,
+        is_connected: cluster.agents.get(agent).is_some_and(|agent| agent.link.is_some()),
+        has_ended: !report.is_live(),
+        is_latest: slot.is_some_and(|slot| slot.task.key == task.key),
+        is_stopping: report.is_live() && cluster.is_stopping(agent, &task.key),
+        healthy: status.healthy,
+        restarts: status.restarts(),
+        reason: status.reason.clone(),
+        message: status.message.clone(),
+        age_s: cluster.now_ms.saturating_sub(status.at_ms) / 1_000,
+        resources: flat(&task.resources),
+        addresses: addresses_of(cluster, agent, report).collect(),
+    }
 }
 
-fn app(cluster: &Cluster, front: &Front, app: &App) -> Value {
+fn app(cluster: &Cluster, front: &Front, app: &App) -> api::App {
     let port = app.options().port.map(|number| {
         let report = front.forwarding.report(cluster, app);
-        json!({ "number": number, "pending": report.pending, "failures": report.failures })
+        api::Port { number, pending: report.pending, failures: report.failures }
     });
-    let schedule = app.options().schedule.as_ref().zip(app.runs()).map(|(schedule, runs)| {
-        json!({
-            "cron": schedule.cron,
-            "time_zone": schedule.time_zone,
-            "runs": runs.count,
-            "is_idle": app.is_idle(),
-            "has_timed_out": app.has_timed_out(),
-            "next": next_run(app).map(|(_, text)| text),
-        })
+    let schedule = app.options().schedule.as_ref().zip(app.runs());
+    let schedule = schedule.map(|(schedule, runs)| api::Schedule {
+        cron: schedule.cron.clone(),
+        time_zone: schedule.time_zone.clone(),
+        runs: runs.count,
+        is_idle: app.is_idle(),
+        has_timed_out: app.has_timed_out(),
+        next: next_run(app).map(|(_, text)| text),
     });
-    let rollout = cluster.rollout(app).map(|rollout| {
-        json!({
-            "state": rollout.state.to_string().replace(' ', "_"),
-            "version": rollout.version,
-            "updated": rollout.updated,
-            "healthy": rollout.healthy,
-            "age_s": cluster.now_ms.saturating_sub(rollout.since_ms) / 1_000,
-            "reason": rollout.reason,
-            "failed_task": rollout.failed_task,
-            "can_roll_back": app.rollback_version().is_some_and(|version| version != app.version()),
-        })
+    let rollout = cluster.rollout(app).map(|rollout| api::Rollout {
+        state: rollout.state,
+        version: rollout.version,
+        updated: rollout.updated,
+        healthy: rollout.healthy,
+        age_s: cluster.now_ms.saturating_sub(rollout.since_ms) / 1_000,
+        reason: rollout.reason,
+        failed_task: rollout.failed_task,
+        can_roll_back: app.rollback_version().is_some_and(|version| version != app.version()),
     });
     let owner = app.options().owner.as_deref();
-    json!({
-        "name": app.spec.name,
-        "owner": owner.map(name_of),
-        "is_owner_removed": owner.is_some_and(|owner| front.is_removed(owner)),
-        "role": app.spec.role,
-        "instances": app.instances,
-        "tasks": app.slots.values().filter(|slot| slot.end.is_none()).count(),
-        "running": cluster.running_instances(app),
-        "is_over": app.is_over(),
-        "is_job": app.is_job(),
-        "has_failed": app.final_failure().is_some(),
-        "keeps_failing": cluster.keeps_failing(app),
-        "former_instances": app.former_instances(),
-        "version": app.version(),
-        "rollback_version": app.rollback_version(),
-        "earlier_versions": app.earlier_versions(),
-        "generation": app.generation(),
-        "rollout": rollout,
-        "port": port,
-        "schedule": schedule,
-    })
+    api::App {
+        name: app.spec.name.clone(),
+        owner: owner.map(|owner| name_of(owner).into()),
+        is_owner_removed: owner.is_some_and(|owner| front.is_removed(owner)),
+        role: app.spec.role.clone(),
+        instances: app.instances,
+        tasks: app.slots.values().filter(|slot| slot.end.is_none()).count() as u32,
+        running: cluster.running_instances(app) as u32,
+        is_over: app.is_over(),
+        is_job: app.is_job(),
+        has_failed: app.final_failure().is_some(),
+        keeps_failing: cluster.keeps_failing(app),
+        former_instances: app.former_instances(),
+        version: app.version(),
+        rollback_version: app.rollback_version(),
+        earlier_versions: app.earlier_versions(),
+        generation: app.generation(),
+        rollout,
+        port,
+        schedule,
+    }
 }
 
-fn agents(cluster: &Cluster, names: &Names<'_>) -> Value {
+fn agents(cluster: &Cluster, names: &Names<'_>) -> Vec<api::Agent> {
     let one = |(id, agent): (&AgentId, &Arc<AgentView>)| {
         let admission = cluster.admission(id);
         let state = match (admission.standing, agent.link) {
-            (Standing::Admitted, Some(_)) => "connected",
-            (Standing::Admitted, None) => "disconnected",
-            (Standing::Unreachable | Standing::Gone, _) => "unreachable",
+            (Standing::Admitted, Some(_)) => AgentState::Connected,
+            (Standing::Admitted, None) => AgentState::Disconnected,
+            (Standing::Unreachable | Standing::Gone, _) => AgentState::Unreachable,
         };
-        let mode = mode(cluster, id);
-        json!({
-            "id": id,
-            "name": names[id],
-            "mode": mode,
-            "progress": (mode == "draining").then(|| cluster.drain_progress(id).progress),
-            "hostname": admission.info.hostname,
-            "state": state,
-            "trouble": agent.trouble,
-            "attributes": admission.info.shown_attributes(),
-            "isolation": admission.info.isolation,
-            "total": flat(&agent.total),
-            "used": flat(&used(agent)),
-            "tasks": agent.tasks.values().filter(|report| report.is_live()).count(),
-        })
+        let attributes = admission.info.shown_attributes().into_iter();
+        api::Agent {
+            id: id.clone(),
+            name: names[id].clone(),
+            mode: mode(cluster, id),
+            progress: progress(cluster, id),
+            hostname: admission.info.hostname.clone(),
+            state,
+            trouble: agent.trouble.clone(),
+            attributes: attributes.map(|(key, value)| (key.clone(), value.clone())).collect(),
+            isolation: admission.info.isolation.clone(),
+            total: flat(&agent.total),
+            used: flat(&used(agent)),
+            tasks: agent.tasks.values().filter(|report| report.is_live()).count(),
+        }
     };
     cluster.agents.iter().map(one).collect()
 }
 
-fn roles(cluster: &Cluster) -> Value {
+fn roles(cluster: &Cluster) -> Vec<api::Role> {
     let roles = cluster.roles().into_iter().map(|role| {
-        let (held, quota) = (cluster.held_by(role), cluster.registry.quotas.get(role));
-        json!({
-            "name": role,
-            "weight": units(cluster.registry.weight(role)),
-            "share": held.dominant_share(&cluster.total) as f64 / 1e9,
-            "held": flat(&held),
-            "quota": quota.map(|limits| Value::from_iter(limits.iter().map(|(name, limit)| (&**name, units(*limit))))),
-        })
+        let held = cluster.held_by(role);
+        let quota = cluster.registry.quotas.get(role).map(|limits| {
+            limits.iter().map(|(name, limit)| (name.clone(), units(*limit))).collect()
+        });
+        api::Role {
+            name: role.clone(),
+            weight: units(cluster.registry.weight(role)),
+            share: held.dominant_share(&cluster.total) as f64 / 1e9,
+            held: flat(&held),
+            quota,
+        }
     });
     roles.collect()
+}
+
+fn frameworks(cluster: &Cluster) -> Vec<api::Framework> {
+    let frameworks = cluster.frameworks.iter().map(|(id, view)| api::Framework {
+        id: id.clone(),
+        name: cluster.info(id).name.clone(),
+        roles: cluster.info(id).roles.clone(),
+        connected: view.link.is_some(),
+        standbys: view.standbys.len(),
+        offers: view.offers.len(),
+    });
+    frameworks.collect()
 }
 
 /// The overview of the whole cluster or, with a name, of only that app and its tasks.
@@ -234,7 +246,7 @@ pub(crate) fn overview(
     front: &Front,
     access: &Access,
     name: Option<&str>,
-) -> Value {
+) -> Overview {
     let (mut tasks, names) = (tasks(cluster, name), cluster.agent_names());
     tasks.retain(|(_, report)| access.sees(&report.task));
     let apps = cluster
@@ -243,25 +255,19 @@ pub(crate) fn overview(
         .values()
         .filter(|app| name.is_none_or(|name| *app.spec.name == *name))
         .filter(|app| access.has(Kind::Read, &app.spec.name));
-    let mut overview = json!({ "more_tasks": tasks.len().saturating_sub(MAX_TASKS) });
-    overview["apps"] = apps.map(|each| app(cluster, front, each)).collect();
-    overview["tasks"] = tasks
-        .iter()
-        .take(MAX_TASKS)
-        .map(|(agent, report)| task(cluster, &names, agent, report))
-        .collect();
-    if name.is_none() && !access.sees_all() {
-        for list in ["frameworks", "agents", "roles"] {
-            overview[list] = json!([]);
-        }
-        overview["is_partial"] = true.into();
-    } else if name.is_none() {
-        let frameworks = cluster.frameworks.iter().map(|(id, view)| {
-            let (info, is_connected) = (cluster.info(id), view.link.is_some());
-            json!({ "id": id, "name": info.name, "roles": info.roles, "connected": is_connected, "standbys": view.standbys.len(), "offers": view.offers.len() })
-        });
-        overview["frameworks"] = frameworks.collect();
-        (overview["agents"], overview["roles"]) = (agents(cluster, &names), roles(cluster));
+    let listed = tasks.iter().take(MAX_TASKS);
+    let mut overview = Overview {
+        apps: apps.map(|each| app(cluster, front, each)).collect(),
+        tasks: listed.map(|(agent, report)| task(cluster, &names, agent, report)).collect(),
+        more_tasks: tasks.len().saturating_sub(MAX_TASKS),
+        ..Overview::default()
+    };
+    if name.is_none() {
+        let sees_all = access.sees_all();
+        overview.frameworks = Some(if sees_all { frameworks(cluster) } else { Vec::new() });
+        overview.agents = Some(if sees_all { agents(cluster, &names) } else { Vec::new() });
+        overview.roles = Some(if sees_all { roles(cluster) } else { Vec::new() });
+        overview.is_partial = !sees_all;
     }
     overview
 }

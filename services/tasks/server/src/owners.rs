@@ -13,14 +13,14 @@ use axum::extract::Request;
 use serde_json::{Value, json};
 use synod_http::Security;
 use synod_runtime::{Handle, Oneshot, Outcome};
+use synod_tasks_client::api::{Adopt, Adopted};
 use synod_tasks_core::master::{Input, Output};
 use synod_tasks_core::{App, AppName, FrameworkInfo, Order, Replicated, Text};
 use tokio::time::timeout;
 
 use crate::access::Access;
-use crate::operator_routes::posted_name;
 use crate::pump::Front;
-use crate::request::{Answer, AtMaster, json};
+use crate::request::{Answer, AtMaster, posted_as, respond};
 use crate::secrets;
 
 /// The label of a `FrameworkInfo` with its owner.
@@ -74,7 +74,7 @@ async fn apps_of(
 
 /// Makes the caller the owner of all apps of a user, and responds with their names.
 pub(crate) async fn adopt_all(master: AtMaster, access: Access, request: Request) -> Answer {
-    let user: String = posted_name(request, "user").await?;
+    let Adopt { user } = posted_as(request).await?;
     let registry = master.look(|cluster| cluster.registry.clone()).await?;
     let mut adopted = Vec::new();
     for (name, app) in &registry.apps {
@@ -83,9 +83,9 @@ pub(crate) async fn adopt_all(master: AtMaster, access: Access, request: Request
         };
         let order = Order::ChangeOwner { name: name.clone(), from, to: master.0.owner(&access) };
         master.change(|reply| Input::Order(reply, order)).await?;
-        adopted.push(name);
+        adopted.push(name.clone());
     }
-    Ok(json(&json!({ "apps": adopted })))
+    Ok(respond(&Adopted { apps: adopted }))
 }
 
 impl Front {

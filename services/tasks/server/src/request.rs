@@ -12,9 +12,12 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{StreamExt, iter, unfold};
 use percent_encoding::percent_decode_str;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use synod_http::{RequestContext, refuse};
 use synod_io::task::spawn_read_only;
+use synod_tasks_client::api::{read_request, to_json};
 use synod_tasks_client::recordio::record;
 use synod_tasks_core::master::{Input, Output};
 use synod_tasks_core::{Cluster, Event, Link, Refusal};
@@ -110,6 +113,10 @@ pub(crate) fn json(value: &Value) -> Response {
     ([(CONTENT_TYPE, JSON)], value.to_string()).into_response()
 }
 
+pub(crate) fn respond(message: &impl Serialize) -> Response {
+    json(&to_json(message))
+}
+
 pub(crate) fn bad(why: impl std::fmt::Display) -> Response {
     refuse(StatusCode::BAD_REQUEST, format!("{why}; nothing was changed"))
 }
@@ -158,6 +165,10 @@ pub(crate) async fn posted(request: Request) -> Answer<(HeaderMap, Value)> {
         synod_http::parse_json(&body)
             .map_err(|error| bad(format!("the request body is not valid JSON: {error}")))?,
     ))
+}
+
+pub(crate) async fn posted_as<T: DeserializeOwned>(request: Request) -> Answer<T> {
+    read_request(&posted(request).await?.1).map_err(bad)
 }
 
 /// Closes the connection after the response. The node closes idle connections, and pymesos fails

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use axum::{Extension, extract};
 use serde_json::{Value, json};
 use synod_http::RequestContext;
+use synod_tasks_client::api::{self, Amounts};
 use synod_tasks_client::write::{self, id, sparse, units};
 use synod_tasks_core::{
     AgentId, AgentView, Amount, BUILT_IN, Cluster, FrameworkView, Offer, Report, Resources,
@@ -182,14 +183,14 @@ pub(crate) fn all(cluster: &Cluster) -> Value {
 }
 
 /// Resources as `/state` has them: `{"cpus": 1.0, "ports": "[80-81]"}`.
-pub(crate) fn flat(resources: &Resources) -> Value {
+pub(crate) fn flat(resources: &Resources) -> Amounts {
     let all = resources.reserved_for(None);
     let flat = all.iter().map(|resource| match &resource.amount {
-        Amount::Scalar(value) => (&*resource.name, json!(units(*value))),
+        Amount::Scalar(value) => (resource.name.clone(), api::Amount::Scalar(units(*value))),
         Amount::Ranges(ranges) => {
             let ranges: Vec<_> =
                 ranges.iter().map(|(first, last)| format!("{first}-{last}")).collect();
-            (&*resource.name, json!(format!("[{}]", ranges.join(", "))))
+            (resource.name.clone(), api::Amount::Ranges(format!("[{}]", ranges.join(", "))))
         }
     });
     flat.collect()

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use axum::http::Uri;
 use futures_util::future::join_all;
-use serde_json::json;
 use synod_rights::Kind;
+use synod_tasks_client::api::{Addresses, Vouched};
 use synod_tasks_client::confirm::narrow_key;
 use synod_tasks_core::Cluster;
 use synod_tasks_core::routes::Target;
@@ -19,7 +19,7 @@ use crate::access::Access;
 use crate::operator_routes::needed;
 use crate::overview::{self, Listed};
 use crate::pump::Front;
-use crate::request::{Answer, AtMaster, bad, json, parameter};
+use crate::request::{Answer, AtMaster, bad, parameter, respond};
 
 /// Interval between looks at the list. A change reaches a client within twice this time.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -80,7 +80,7 @@ async fn vouch(master: &AtMaster, access: &Access, name: &str) -> Answer {
     let cluster = view_after(master, Instant::now()).await?;
     let app = cluster.registry.apps.get(&name.into());
     let vouched = app.map(|app| cluster.registry.vouched_claims(app));
-    Ok(json(&json!({ "vouched": vouched.unwrap_or_default() })))
+    Ok(respond(&Vouched { vouched: vouched.unwrap_or_default() }))
 }
 
 pub(crate) async fn watch(master: AtMaster, access: Access, uri: Uri) -> Answer {
@@ -100,13 +100,8 @@ pub(crate) async fn watch(master: AtMaster, access: Access, uri: Uri) -> Answer 
         addresses.hash(&mut hasher);
         let digest = format!("{:016x}", hasher.finish());
         if seen.as_ref() != Some(&digest) || permit.is_err() || begin.elapsed() >= HOLD {
-            // With these, a client that loses the master can ask the agents about its list.
-            let targets = cluster.listed_targets(&name);
-            return Ok(json(&json!({
-                "addresses": addresses,
-                "digest": digest,
-                "targets": Vec::from_iter(targets.map(narrow_key)),
-            })));
+            let targets = cluster.listed_targets(&name).map(narrow_key).collect();
+            return Ok(respond(&Addresses { addresses, digest, targets }));
         }
         since = Instant::now();
         sleep(INTERVAL).await;

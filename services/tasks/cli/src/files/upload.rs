@@ -10,10 +10,11 @@ use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
 use futures_util::stream::{StreamExt, iter};
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_net::http::{Client, Request, StatusCode, Timeouts};
 use synod_net::{Failover, Outcome, Retry};
+use synod_tasks_client::api::{DeclareFile, Done, MissingPieces, to_json};
 use synod_tasks_client::files::{
     DECLARE_ROUTE, Hasher, MAX_PIECE_BYTES, MIN_PIECE_BYTES, PIECE_ROUTE,
 };
@@ -21,6 +22,7 @@ use synod_tasks_core::{Digest, PieceId};
 use synod_tls::Connector;
 
 use super::source::check_size;
+use crate::master::parse;
 
 /// A cut follows a byte at which the hash has this many leading ones: once in 128 KiB.
 const CUT_BITS: u32 = 17;
@@ -101,23 +103,20 @@ impl Uploader {
 
     /// Returns once the cluster has the whole file.
     pub(super) async fn send(&self, upload: &Upload) -> Result<()> {
-        let pieces =
-            upload.pieces.iter().map(|(_, piece)| json!([piece.digest.to_string(), piece.bytes]));
-        let file =
-            json!({ "sha256": upload.digest.to_string(), "pieces": Value::from_iter(pieces) });
-        let declaration = Request::post_json(DECLARE_ROUTE, file.to_string());
+        let pieces = upload.pieces.iter().map(|(_, piece)| (piece.digest.to_string(), piece.bytes));
+        let file = DeclareFile { sha256: upload.digest.to_string(), pieces: pieces.collect() };
+        let declaration = Request::post_json(DECLARE_ROUTE, to_json(&file).to_string());
         let route = &format!("{PIECE_ROUTE}/{}", upload.digest);
         for _ in 0..MAX_ROUNDS {
-            let response = self.request(&declaration).await?;
-            let missing = response["missing"].as_array().into_iter().flatten();
+            let MissingPieces { missing } = self.request(&declaration).await?;
             let mut missing: BTreeSet<Digest> =
-                missing.filter_map(|digest| digest.as_str()?.parse().ok()).collect();
+                missing.iter().filter_map(|digest| digest.parse().ok()).collect();
             if missing.is_empty() {
                 return Ok(());
             }
             let pieces = upload.pieces.iter().filter(|(_, piece)| missing.remove(&piece.digest));
             let requests = iter(pieces).map(|(offset, piece)| async move {
-                self.request(&Request::post(route, upload.read(*offset, *piece)?)).await
+                self.request::<Done>(&Request::post(route, upload.read(*offset, *piece)?)).await
             });
             let mut responses = requests.buffer_unordered(PIECES_IN_FLIGHT);
             while responses.next().await.transpose()?.is_some() {}
@@ -125,7 +124,7 @@ impl Uploader {
         Err(Failure::new(Exit::NotDone, "the cluster keeps dropping the upload; try again"))
     }
 
-    async fn request(&self, request: &Request) -> Result<Value> {
+    async fn request<T: DeserializeOwned>(&self, request: &Request) -> Result<T> {
         let attempt = |address: String| async move {
             let response = self.client.send(&address, request).await?;
             if response.status() == StatusCode::NOT_FOUND {
@@ -139,8 +138,6 @@ impl Uploader {
             let is_unreachable = error.outcome == Outcome::NotSent;
             Failure::new(if is_unreachable { Exit::Unreachable } else { Exit::NotDone }, error)
         })?;
-        serde_json::from_slice(&body).map_err(|error| {
-            Failure::unreachable(format!("the response is not from a synod master: {error}"))
-        })
+        parse(&body)
     }
 }

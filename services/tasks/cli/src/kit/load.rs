@@ -3,13 +3,16 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
+use serde_json::json;
 use synod_error::{ErrorMessage, message};
 use synod_harness::workload::{Live, Outcome, Server, Workload};
 use synod_io::random;
 use synod_kit::bench::load::Measured;
 use synod_sim::Rng;
+use synod_tasks_client::api::{Delete, Done, Overview, Scale, Submit, refusal, to_json};
 use synod_tasks_client::http::{Ask, Masters, body};
+use synod_tasks_core::{Restart, State};
 use tokio::time::{sleep, timeout};
 
 /// Interval between two looks at an app. It limits the resolution of the latencies.
@@ -33,10 +36,10 @@ impl Launches {
     pub async fn clean_up(&self, servers: &[Server], clients: u64) -> Result<(), String> {
         let mut masters = masters(servers);
         for client in 0..clients {
-            let stop = json!({ "name": self.client(client), "instances": 0 });
+            let stop = to_json(&Scale { name: self.client(client).into(), instances: 0 });
             // The master refuses the name of an app that never ran, which is no failure here.
             masters.ask("/tasks/scale", Ask::Post(&stop)).await.map_err(|why| why.to_string())?;
-            let app = json!({ "name": self.client(client) });
+            let app = to_json(&Delete { name: self.client(client).into() });
             masters.ask("/tasks/delete", Ask::Post(&app)).await.map_err(|why| why.to_string())?;
         }
         Ok(())
@@ -71,7 +74,8 @@ impl Live for Launches {
 
     async fn connect(&self, servers: &[Server], _: u64) -> Result<Masters, String> {
         let mut masters = masters(servers);
-        ask(&mut masters, &format!("/tasks/overview?name={}", self.prefix), Ask::Get).await?;
+        ask::<Overview>(&mut masters, &format!("/tasks/overview?name={}", self.prefix), Ask::Get)
+            .await?;
         Ok(masters)
     }
 
@@ -102,41 +106,45 @@ fn masters(servers: &[Server]) -> Masters {
 }
 
 async fn launch(masters: &mut Masters, name: &str) -> Result<Outcome<()>, ErrorMessage> {
-    let app = json!({
-        "name": name,
+    let app = Submit {
+        name: name.into(),
         // 52 bits, which a JSON double holds exactly.
-        "request": random::u64() >> 12,
-        "role": "*",
-        "resources": { "cpus": 0.01, "mem": 32 },
-        "ports": 0,
-        "instances": 1,
-        "restart": "never",
-        "attributes": {},
-        "task": { "command": { "shell": false, "value": "true", "arguments": ["true"] } },
-    });
-    ask(masters, "/tasks/run", Ask::Post(&app)).await?;
+        request: Some(random::u64() >> 12),
+        resources: [("cpus".into(), 0.01.into()), ("mem".into(), 32.into())].into(),
+        restart: Some(Restart::Never.name().into()),
+        task: json!({ "command": { "shell": false, "value": "true", "arguments": ["true"] } }),
+        ..Submit::default()
+    };
+    ask::<Done>(masters, "/tasks/run", Ask::Post(&to_json(&app))).await?;
     loop {
         sleep(POLL).await;
-        let overview = ask(masters, &format!("/tasks/overview?name={name}"), Ask::Get).await?;
-        if overview["apps"][0]["is_over"] != true {
+        let overview: Overview =
+            ask(masters, &format!("/tasks/overview?name={name}"), Ask::Get).await?;
+        if !overview.apps.first().is_some_and(|app| app.is_over) {
             continue;
         }
-        let mut tasks = overview["tasks"].as_array().into_iter().flatten();
-        return Ok(match tasks.find(|task| task["is_latest"] == true) {
-            Some(task) if task["state"] == "finished" => Outcome::Done(()),
-            Some(task) => Outcome::NotDone(format!("{name} failed: {}", task["message"])),
+        return Ok(match overview.tasks.into_iter().find(|task| task.is_latest) {
+            Some(task) if task.state == State::Finished => Outcome::Done(()),
+            Some(task) => {
+                Outcome::NotDone(format!("{name} failed: {:?}", task.message.unwrap_or_default()))
+            }
             None => Outcome::NotDone(format!("{name} was stopped before it ran")),
         });
     }
 }
 
-async fn ask(masters: &mut Masters, path: &str, ask: Ask<'_>) -> Result<Value, ErrorMessage> {
+async fn ask<T: DeserializeOwned>(
+    masters: &mut Masters,
+    path: &str,
+    ask: Ask<'_>,
+) -> Result<T, ErrorMessage> {
     let response = masters.ask(path, ask).await.map_err(ErrorMessage::new)?;
     let status = response.status();
     let bytes = body(response).await.map_err(ErrorMessage::new)?;
-    let value: Value = serde_json::from_slice(&bytes).unwrap_or_default();
-    match value["error"].as_str() {
-        _ if status.is_success() => Ok(value),
+    if status.is_success() {
+        return serde_json::from_slice(&bytes).map_err(ErrorMessage::new);
+    }
+    match refusal(&bytes) {
         Some(why) => Err(why.into()),
         None => Err(message!("{status}; `synod up tasks` starts the cluster manager")),
     }

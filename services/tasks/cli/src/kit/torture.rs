@@ -8,7 +8,8 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde::de::DeserializeOwned;
+use serde_json::json;
 use synod_engine::Random;
 use synod_error::ErrorMessage;
 use synod_harness::workload::{Calls, Live, Outcome, Server, Workload};
@@ -18,7 +19,9 @@ use synod_kit::torture::{
     keep_violation, log_uniform,
 };
 use synod_sim::Rng;
+use synod_tasks_client::api::{Done, Overview, Scale, Submit, to_json};
 use synod_tasks_client::http::{Ask, Masters, body};
+use synod_tasks_core::State;
 use tokio::time::{Instant, sleep, timeout};
 
 mod checker;
@@ -60,19 +63,28 @@ impl Tasks {
     /// Sends a call, and records it for the checker.
     async fn send(&self, masters: &mut Masters, call: &Call) -> Result<(), ErrorMessage> {
         let Call { app, instances, is_start } = call.clone();
-        let mut message = json!({ "name": app, "instances": instances });
-        if is_start {
+        let (route, message) = if is_start {
             let starts = lock(&self.observer).path().display().to_string();
             let arguments = ["sh", "-c", SCRIPT, "sh", &starts, &std::process::id().to_string()];
             let command = json!({ "shell": false, "value": "/bin/sh", "arguments": arguments });
-            // A fixed request id makes a repeated start a no-op.
-            message["request"] = json!(1);
-            message["resources"] = json!({ "mem": 32 });
-            message["task"] = json!({ "command": command });
-        }
+            let start = Submit {
+                name: app.clone(),
+                // A fixed request id makes a repeated start a no-op.
+                request: Some(1),
+                resources: [("mem".into(), 32.into())].into(),
+                instances: Some(instances as u32),
+                task: json!({ "command": command }),
+                ..Submit::default()
+            };
+            ("/tasks/run", to_json(&start))
+        } else {
+            (
+                "/tasks/scale",
+                to_json(&Scale { name: app.as_str().into(), instances: instances as u32 }),
+            )
+        };
         let index = lock(&self.observer).invoke(app, instances);
-        let route = if is_start { "/tasks/run" } else { "/tasks/scale" };
-        request(masters, route, Ask::Post(&message)).await?;
+        request::<Done>(masters, route, Ask::Post(&message)).await?;
         lock(&self.observer).acknowledge(index);
         Ok(())
     }
@@ -81,11 +93,18 @@ impl Tasks {
     async fn converge(&self, masters: &mut Masters, within: Duration) -> Result<(), Verdict> {
         let deadline = Instant::now() + within;
         loop {
-            let overview = request(masters, "/tasks/overview", Ask::Get).await;
+            let overview = request::<Overview>(masters, "/tasks/overview", Ask::Get).await;
             self.poll_failure().map_or(Ok(()), Err)?;
             let result =
                 overview.map_err(|why| Verdict::Stalled(why.into())).and_then(|overview| {
-                    checker::check_convergence(&lock(&self.observer).history, &overview)
+                    let counts = overview.apps.iter().map(|app| (&*app.name, app.instances.into()));
+                    let running = overview.tasks.iter().filter(|task| task.state == State::Running);
+                    let running = running.map(|task| &*task.id).collect();
+                    checker::check_convergence(
+                        &lock(&self.observer).history,
+                        &counts.collect(),
+                        &running,
+                    )
                 });
             if result.is_ok() || Instant::now() > deadline {
                 return result;
@@ -203,7 +222,11 @@ fn connect(servers: &[Server]) -> Masters {
 }
 
 /// Sends a request to the master, and returns its JSON response.
-async fn request(masters: &mut Masters, route: &str, ask: Ask<'_>) -> Result<Value, ErrorMessage> {
+async fn request<T: DeserializeOwned>(
+    masters: &mut Masters,
+    route: &str,
+    ask: Ask<'_>,
+) -> Result<T, ErrorMessage> {
     let exchange = async {
         let response = masters.ask(route, ask).await?;
         let is_success = response.status().is_success();

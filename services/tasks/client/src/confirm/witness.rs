@@ -4,21 +4,15 @@ use std::io;
 use std::time::Duration;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::Deserialize;
-use synod_tasks_core::Text;
-use synod_tasks_core::routes::{Claim, Target};
+use synod_tasks_core::routes::Target;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use crate::api::Vouched;
 use crate::http::{self, Ask, Masters};
 
 /// Time after which the next node is asked, beside those that have not answered yet.
 const NEXT_NODE: Duration = Duration::from_millis(250);
-
-#[derive(Deserialize)]
-struct Answer {
-    vouched: Vec<(Text, Claim)>,
-}
 
 /// Whether the master vouches for a target. It answers only after a majority has confirmed its
 /// leadership. The caller sets the timeout.
@@ -40,7 +34,7 @@ pub(super) async fn is_vouched_for(nodes: Vec<String>, target: Target) -> bool {
     while let Some(attempt) = attempts.join_next().await {
         if let Ok(body) = attempt.unwrap_or_else(|error| Err(io::Error::from(error))) {
             let asked = (target.host, target.claim);
-            let answer = serde_json::from_slice::<Answer>(&body);
+            let answer = serde_json::from_slice::<Vouched>(&body);
             return answer.is_ok_and(|answer| answer.vouched.contains(&asked));
         }
     }

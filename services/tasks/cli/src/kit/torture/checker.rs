@@ -9,7 +9,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
-use serde_json::Value;
 use synod_error::{ErrorMessage, bail};
 use synod_kit::torture::Verdict;
 
@@ -108,16 +107,17 @@ pub(super) fn check(history: &History) -> Result<(), ErrorMessage> {
     Ok(())
 }
 
-/// Checks the fourth guarantee against the master's `overview`. A failure counts only if it lasts.
-pub(super) fn check_convergence(history: &History, overview: &Value) -> Result<(), Verdict> {
-    let list = |name: &str| overview[name].as_array().into_iter().flatten();
-    let reported = list("tasks").filter(|task| task["state"] == "running");
-    let reported: BTreeSet<&str> = reported.filter_map(|task| task["id"].as_str()).collect();
+/// Checks the fourth guarantee against the master's `counts` of instances, and the ids that it has
+/// `reported` as running. A failure counts only if it lasts.
+pub(super) fn check_convergence(
+    history: &History,
+    counts: &BTreeMap<&str, u64>,
+    reported: &BTreeSet<&str>,
+) -> Result<(), Verdict> {
     let alive = history.runs.iter().filter(|run| run.ended.is_none());
     let alive: BTreeSet<&str> = alive.map(|run| &*run.id).collect();
     for (name, scales) in history.scales_by_app() {
-        let app = list("apps").find(|app| app["name"] == name);
-        let count = app.and_then(|app| app["instances"].as_u64());
+        let count = counts.get(name).copied();
         // The last acknowledged request decides, unless one with an unknown outcome came after it.
         let last = scales.iter().rfind(|scale| scale.acknowledged.is_some());
         let mut unknown = scales.iter().filter(|scale| scale.acknowledged.is_none());
@@ -146,8 +146,6 @@ pub(super) fn check_convergence(history: &History, overview: &Value) -> Result<(
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     /// A run that is alive from the sample `from` until the sample `until`, or until the end.
@@ -189,10 +187,9 @@ mod tests {
     fn missing_and_leftover_tasks_and_lost_requests_are_found() {
         let verdict = |instances: u64, alive: &[&str], reported: &[&str]| {
             let history = history(alive.iter().map(|id| run(id, 5, None)).collect());
-            let tasks = reported.iter().map(|id| json!({ "id": id, "state": "running" }));
-            let apps = json!([{ "name": "web", "instances": instances }]);
-            let overview = json!({ "apps": apps, "tasks": Value::from_iter(tasks) });
-            check_convergence(&history, &overview).err().unwrap_or(Verdict::Ok).word()
+            let (counts, reported) =
+                ([("web", instances)].into(), reported.iter().copied().collect());
+            check_convergence(&history, &counts, &reported).err().unwrap_or(Verdict::Ok).word()
         };
         let ids = ["web.0.1", "web.1.2", "web.2.3"];
         assert_eq!(verdict(2, &ids[..2], &ids[..2]), "ok");
