@@ -70,7 +70,6 @@ mod pages;
 mod ports;
 mod readiness;
 pub mod rejoin;
-mod releases;
 mod request;
 mod request_limit;
 mod restore;

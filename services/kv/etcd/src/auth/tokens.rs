@@ -10,15 +10,11 @@
 //! At its first login, a process publishes its public key in the store's metadata. Every member can
 //! then verify its tokens, and further logins write nothing to the log.
 //!
-//! Members of 0.1.5 know only the MAC. While one of them answers, tokens have no signature, so that
-//! clients can go on using all members during an upgrade.
-//!
 //! As in etcd, a token expires at a node once it has not been used there for its time to live.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -44,10 +40,7 @@ const KEPT_KEYS: usize = 4;
 /// Time for which a call waits for the store's majority. Clients give up after five seconds.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Time for which the members' answers about their releases count.
-const RELEASES_VALID_FOR: Duration = Duration::from_secs(2);
-
-/// The MAC, and its signature or zeros.
+/// The MAC, and its signature.
 type Seals = [u8; 96];
 
 /// The tokens at one node.
@@ -55,10 +48,6 @@ pub(crate) struct Tokens {
     key: Ed25519KeyPair,
     /// The time of the last use of each verified token, in seconds since 1970.
     uses: Mutex<HashMap<Seals, u64>>,
-    /// The last time at which the members were asked, and whether one of them ran 0.1.5.
-    releases: Mutex<Option<(Instant, bool)>>,
-    /// Whether all members have once answered with a later release. They are then asked no more.
-    is_upgraded: AtomicBool,
 }
 
 impl Default for Tokens {
@@ -66,7 +55,7 @@ impl Default for Tokens {
         let mut seed = Digest::default();
         synod_io::random::fill(&mut seed);
         let key = Ed25519KeyPair::from_seed_unchecked(&seed).expect("every seed is valid");
-        Self { key, uses: Mutex::default(), releases: Mutex::default(), is_upgraded: false.into() }
+        Self { key, uses: Mutex::default() }
     }
 }
 
@@ -80,33 +69,17 @@ pub(super) async fn issue(
     // An operator must be able to log in while the disks are full. If the key cannot be published,
     // only this member accepts the token, and the others make the client log in again.
     timeout(STORE_TIMEOUT, Box::pin(publish_key(api))).await.ok();
-    let is_unsigned = Box::pin(ask_releases(api)).await;
 
     let claims = [&clock::now_s().to_be_bytes()[..], user.as_bytes()].concat();
     let mac = mac(api, rights, password, &claims)?;
     let signature = api.tokens.key.sign(&mac);
-    let signature = if is_unsigned { &[] } else { signature.as_ref() };
-    Some(URL_SAFE_NO_PAD.encode([&mac[..], signature, &claims].concat()))
+    Some(URL_SAFE_NO_PAD.encode([&mac[..], signature.as_ref(), &claims].concat()))
 }
 
-/// Returns whether a member runs 0.1.5.
-async fn ask_releases(api: &Api) -> bool {
-    let tokens = &api.tokens;
-    if let Some(has_old_member) = tokens.has_old_member() {
-        return has_old_member;
-    }
-    let answer = api.http.has_member_of_0_1_5().await;
-    tokens.is_upgraded.fetch_or(answer == Some(false), Ordering::Relaxed);
-    *lock(&tokens.releases) = Some((Instant::now(), answer == Some(true)));
-    answer == Some(true)
-}
-
-/// Waits a bounded time until this node has the keys that were published before, and knows the
-/// members' releases.
+/// Waits a bounded time until this node has the keys that were published before.
 pub(super) async fn catch_up(api: &Api) {
     let barrier = api.store.read(Read::Settings, Consistency::Linearizable);
     timeout(STORE_TIMEOUT, barrier).await.ok();
-    Box::pin(ask_releases(api)).await;
 }
 
 fn entry_of(node: NodeId) -> String {
@@ -161,41 +134,25 @@ impl Tokens {
         checks_age: bool,
     ) -> Option<(String, Proof)> {
         let token = URL_SAFE_NO_PAD.decode(token).ok()?;
-        let with_seals = |length: usize| {
-            let (sent, claims) = token.split_at_checked(length)?;
-            let (issued_s, user) = claims.split_first_chunk()?;
-            let user = str::from_utf8(user).ok()?;
-            let password = rights.password(user)?;
+        let (seals, claims): (&Seals, _) = token.split_first_chunk()?;
+        let (issued_s, user) = claims.split_first_chunk()?;
+        let user = str::from_utf8(user).ok()?;
+        let password = rights.password(user)?;
 
-            // The comparison takes the same time wherever the MACs differ.
-            let expected = mac(api, rights, password, claims)?;
-            let difference = sent.iter().zip(expected).fold(0, |bits, (a, b)| bits | (a ^ b));
-            let mut seals = [0; size_of::<Seals>()];
-            seals[..length].copy_from_slice(sent);
-            (difference == 0).then_some((seals, issued_s, user, password))
-        };
-        let (seals, issued_s, user, password) =
-            with_seals(size_of::<Seals>()).or_else(|| with_seals(size_of::<Digest>()))?;
-        let seals = &seals;
+        // The comparison takes the same time wherever the MACs differ.
+        let expected = mac(api, rights, password, claims)?;
+        if seals.iter().zip(expected).fold(0, |bits, (a, b)| bits | (a ^ b)) != 0 {
+            return None;
+        }
 
         // A signature costs more than a whole call, so only the first use of a token checks it.
         let is_known = lock(&self.uses).contains_key(seals);
-        if !is_known && self.has_old_member() != Some(true) && !self.is_signed_by_member(api, seals)
-        {
+        if !is_known && !self.is_signed_by_member(api, seals) {
             return None;
         }
         let (issued_s, ttl_s) = (u64::from_be_bytes(*issued_s), api.options.token_ttl.as_secs());
         let is_valid = !checks_age || self.renew(seals, issued_s, ttl_s, clock::now_s());
         is_valid.then(|| (user.to_owned(), Proof::Password(password)))
-    }
-
-    /// Whether a member runs 0.1.5, if that is known.
-    fn has_old_member(&self) -> Option<bool> {
-        if self.is_upgraded.load(Ordering::Relaxed) {
-            return Some(false);
-        }
-        let (asked, has_old_member) = (*lock(&self.releases))?;
-        (asked.elapsed() < RELEASES_VALID_FOR).then_some(has_old_member)
     }
 
     fn is_signed_by_member(&self, api: &Api, seals: &Seals) -> bool {
