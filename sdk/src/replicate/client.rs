@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use super::connections::{Connections, RETRY_PAUSE};
 use super::encoding::{self, Stored, Unknown};
 use super::machine::Entry;
-use super::messages::{Encoded, MAX_REQUEST_BYTES, Messages};
+use super::messages::{MAX_REQUEST_BYTES, Messages};
 use super::replica::Replica;
 use super::sessions::Applied;
 use super::wire::{Reply, Request, Welcome};
@@ -116,7 +116,7 @@ impl<S: Messages> Client<S> {
 
     /// Makes this voter the leader.
     pub async fn transfer_leadership(&self, id: u64) -> Result<(), Error> {
-        self.shared.operate(&Request::Transfer(NodeId(id)), self.shared.deadline()).await
+        self.shared.operate(&Request::Transfer { to: NodeId(id) }, self.shared.deadline()).await
     }
 
     /// Removes a node, if it is a member. One that has lost its directory must be removed, and then
@@ -131,7 +131,7 @@ impl Shared {
         Instant::now() + self.timeout
     }
 
-    async fn write(&self, command: Bytes) -> Result<Option<Encoded>, Error> {
+    async fn write(&self, command: Bytes) -> Result<Option<Bytes>, Error> {
         let deadline = self.deadline();
         let _permit = self.admit(deadline).await?;
         let mut unused = lock(&self.sessions).pop();
@@ -145,9 +145,7 @@ impl Shared {
             let delivered = delivered.map_err(Error::of_request)?;
 
             let response = match delivered.reply {
-                // A leader of 0.1.5 answers so while one of its members has never run that release.
-                Reply::Applied(Applied::Done { response, .. }) => response.map(Encoded::Unnamed),
-                Reply::Applied(Applied::DoneNamed { response, .. }) => response.map(Encoded::Named),
+                Reply::Applied(Applied::DoneNamed { response, .. }) => response,
                 // An earlier copy may have been applied before the session was dropped. A new
                 // session could apply the command again.
                 Reply::Applied(Applied::Forgotten) if delivered.is_repeated => {
@@ -175,12 +173,12 @@ impl Shared {
         }
     }
 
-    async fn read(&self, query: Bytes, is_local: bool) -> Result<Option<Encoded>, Error> {
+    async fn read(&self, query: Bytes, is_local: bool) -> Result<Option<Bytes>, Error> {
         let deadline = self.deadline();
         let _permit = self.admit(deadline).await?;
         let notice_ms = self.connections.reply_timeout.as_millis() as u64 / 3;
         match self.ask(&Request::Read { query, is_local, notice_ms }, deadline).await? {
-            Reply::Answer(answer) => Ok(answer.map(Encoded::Named)),
+            Reply::Answer(answer) => Ok(answer),
             _ => Err(unexpected(ErrorKind::Refused)),
         }
     }
@@ -201,7 +199,7 @@ impl Shared {
     }
 
     async fn change(&self, change: Change, deadline: Instant) -> Result<(), Error> {
-        self.operate(&Request::Change(change), deadline).await
+        self.operate(&Request::Change { change }, deadline).await
     }
 
     async fn operate(&self, request: &Request, deadline: Instant) -> Result<(), Error> {
@@ -238,16 +236,12 @@ fn encode_request<T: Serialize + DeserializeOwned>(
     })
 }
 
-fn decode_result<T: DeserializeOwned>(result: Option<Encoded>) -> Result<T, Error> {
+fn decode_result<T: DeserializeOwned>(result: Option<Bytes>) -> Result<T, Error> {
     let failed = |flaw: &str| {
         Error::new(ErrorKind::Failed, format!("the request was executed, but its result {flaw}"))
     };
     let result = result.ok_or_else(|| failed("exceeds 8 MiB, or its type cannot be encoded"))?;
-    let stored = match &result {
-        Encoded::Unnamed(bytes) => Ok(Stored::unnamed(bytes)),
-        Encoded::Named(bytes) => Stored::parse(bytes),
-    };
-    stored
+    Stored::parse(&result)
         .and_then(|stored| stored.read(Unknown::Skip))
         .map_err(|error| failed(&format!("is of another type: {error}")))
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use synod_engine::FoundingId;
 use synod_io::sync::lock;
+use synod_net::hello::{Hello, Version};
 use synod_net::{Error, Failover, Outcome, Retry};
 use synod_tls::Connector;
 use tokio::task::JoinSet;
@@ -15,10 +16,9 @@ use tokio::time::{Instant, timeout_at};
 
 use super::messages::MAX_RESULT_BYTES;
 use super::replica::Replica;
-use super::standby::Stage;
 use super::wire::{
-    Connection, Declined, Facts, Group, Hello, REVISION, Reply, Request, Welcome, framed, receive,
-    receive_with_revision,
+    Connection, Declined, Facts, Group, HELLO, Introduction, OTHER_NAME, Reply, Request, Response,
+    Welcome, decode, encode_request, receive, receive_response, release_0_1_6,
 };
 use crate::{Cluster, NodeId};
 
@@ -39,10 +39,11 @@ pub(super) struct Dialler {
 /// A connection after its hello.
 pub(super) struct Link {
     connection: Connection,
+    version: Version,
     pub(super) welcome: Welcome,
     pub(super) group: Group,
-    /// As they were at the hello. Absent for a node of release 0.1.5.
-    pub(super) facts: Option<Facts>,
+    /// As they were at the hello.
+    pub(super) facts: Facts,
 }
 
 impl Dialler {
@@ -52,28 +53,33 @@ impl Dialler {
                 "a replicated service takes a client certificate, and no password or token";
             return Err(Error::new(Outcome::Refused, "", reason));
         }
-        let greeting = within(CONNECT_TIMEOUT, deadline, async {
-            let mut connection = Connection::new(self.connector.connect(address).await?);
-            connection.send(&framed(&Hello::new(&self.name))).await?;
-            let (answer, revision): (Result<_, Declined>, _) =
-                receive_with_revision(&mut connection, MAX_RESULT_BYTES).await?;
-
-            let mut facts = None;
-            if revision >= REVISION {
-                connection.send(&framed(&Request::Inspect)).await?;
-                let reply: Result<_, Declined> = receive(&mut connection, MAX_RESULT_BYTES).await?;
-                let Ok(Reply::Facts(sent)) = reply else {
-                    return Err(io::Error::other("the node does not describe itself"));
-                };
-                facts = Some(sent);
-            }
-            Ok(answer.map(|(welcome, group)| Link { connection, welcome, group, facts }))
-        });
-        let link = greeting.await.map_err(|error| match error.kind() {
+        let link = within(CONNECT_TIMEOUT, deadline, self.shake_hands(address)).await;
+        let link = link.map_err(|error| match error.kind() {
             io::ErrorKind::PermissionDenied => Error::new(Outcome::Denied, address, error),
             _ => Error::new(Outcome::NotSent, address, error),
         })?;
         link.map_err(|declined| declined_by(address, declined))
+    }
+
+    async fn shake_hands(&self, address: &str) -> io::Result<Result<Link, Declined>> {
+        let mut connection = Connection::new(self.connector.connect(address).await?);
+        connection.send(&release_0_1_6::greeting(&self.name)).await?;
+        let first = receive(&mut connection, MAX_RESULT_BYTES).await?;
+        let hello = Hello::from_frame(&first);
+        let version = match HELLO.agree(hello) {
+            Ok(version) => version,
+            Err(mismatch) => return Ok(Err(Declined::Refused(mismatch.to_string()))),
+        };
+        let introduction = match hello {
+            Some(_) => decode(&receive(&mut connection, MAX_RESULT_BYTES).await?)?,
+            None => release_0_1_6::introduction(&mut connection, &self.name, &first).await?,
+        };
+        Ok(introduction.and_then(|Introduction { name, welcome, group, facts }| {
+            if name != self.name {
+                return Err(Declined::Refused(OTHER_NAME.into()));
+            }
+            Ok(Link { connection, version, welcome, group, facts })
+        }))
     }
 
     /// Connects to all nodes but `own` at once. Returns the links of those that answer in time.
@@ -105,19 +111,8 @@ impl Dialler {
 }
 
 impl Link {
-    pub(super) fn stage(&self) -> Stage {
-        self.facts.map_or(Stage::Serving, |facts| facts.stage)
-    }
-
-    pub(super) fn state_version(&self) -> Option<u32> {
-        self.facts.map(|facts| facts.state_version)
-    }
-
     fn origin(&self) -> Origin {
-        Origin {
-            cluster: self.group.cluster,
-            founding: self.facts.and_then(|facts| facts.founding),
-        }
+        Origin { cluster: self.group.cluster, founding: self.facts.founding }
     }
 
     pub(super) fn if_idle(mut self) -> Option<Self> {
@@ -127,18 +122,19 @@ impl Link {
     /// Sends a request, and waits for its reply while the node is never silent for `silence`.
     pub(super) async fn call(
         &mut self,
-        request: &[u8],
+        request: &Request,
         silence: Duration,
         deadline: Instant,
-    ) -> io::Result<Result<Reply, Declined>> {
+    ) -> io::Result<Response> {
         let connection = &mut self.connection;
+        let version = self.version;
         let first = async {
-            connection.send(request).await?;
-            receive(connection, MAX_RESULT_BYTES).await
+            connection.send(&encode_request(version, request)).await?;
+            receive_response(connection, version).await
         };
         let mut reply = within(silence, deadline, first).await?;
         while let Ok(Reply::Working) = reply {
-            reply = within(silence, deadline, receive(connection, MAX_RESULT_BYTES)).await?;
+            reply = within(silence, deadline, receive_response(connection, version)).await?;
         }
         Ok(reply)
     }
@@ -149,7 +145,7 @@ impl Link {
 struct Origin {
     /// Changes with a recovery or a restore.
     cluster: u64,
-    /// Changes when emptied nodes found a group again. Unknown while a member runs release 0.1.5.
+    /// Changes when emptied nodes found a group again. Unknown until a group from before release 0.1.6 has drawn one.
     founding: Option<FoundingId>,
 }
 
@@ -247,14 +243,14 @@ impl Connections {
         address: &str,
         request: &Request,
         deadline: Instant,
-    ) -> Result<io::Result<Result<Reply, Declined>>, Error> {
+    ) -> Result<io::Result<Response>, Error> {
         let mut link = match self.take_idle(address) {
             Some(link) => link,
             None => self.open(address, deadline).await?,
         };
         self.check_origin(address, &link)?;
 
-        let mut reply = link.call(&framed(request), self.reply_timeout, deadline).await;
+        let mut reply = link.call(request, self.reply_timeout, deadline).await;
         if matches!(reply, Ok(Ok(_))) && !self.keep_origin(link.origin()) {
             // Two first calls have run at once, and reached different groups.
             reply = Err(io::Error::other(OTHER_GROUP));
@@ -267,7 +263,7 @@ impl Connections {
 
     fn check_origin(&self, address: &str, link: &Link) -> Result<(), Error> {
         // The connection is not kept, because it would not show which group the node enters.
-        if link.facts.is_some_and(|facts| facts.is_pending) {
+        if link.facts.is_pending {
             let reason = "the node waits for the founding of its group";
             return Err(Error::new(Outcome::Unavailable, address, reason));
         }

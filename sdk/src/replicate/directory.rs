@@ -21,12 +21,13 @@ use super::machine::{Machine, Program, State};
 use super::messages::Encoded;
 use super::service::AnyService;
 use super::standby::Stage;
-use super::wire::{cluster_id, framed};
+use super::wire::cluster_id;
 use super::{Config, defaults, snapshot, upgrade};
 use crate::peers::invalid;
 
 /// `synod recover` recognises a directory of the SDK by this file.
 const FILE: &str = "service-types";
+const FRAME_KIND: u8 = 1;
 /// Marks a directory that has run with TLS.
 const TLS_FILE: &str = "requires-tls";
 /// Lets the next start change the state's type within its version.
@@ -54,7 +55,7 @@ pub(super) struct Record {
     notes: Option<Notes>,
 }
 
-/// The file's second frame, which release 0.1.5 ignores.
+/// The file's second frame.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Notes {
     /// See [`Program::unmarked_version`].
@@ -110,8 +111,11 @@ impl Record {
     }
 
     pub(super) fn write(&self, dir: &Path) -> io::Result<()> {
-        let mut bytes = framed(self);
-        bytes.extend(self.notes.iter().flat_map(framed));
+        let mut bytes = Vec::new();
+        frame::write(FRAME_KIND, 0, &mut bytes, |out| synod_codec::encode(self, out));
+        if let Some(notes) = &self.notes {
+            frame::write(FRAME_KIND, 0, &mut bytes, |out| synod_codec::encode(notes, out));
+        }
         write_durably(&dir.join(FILE), &bytes)
     }
 
@@ -300,7 +304,7 @@ fn may_get_state(config: &Config, dialler: &Dialler, log: &StoredLog) -> io::Res
         voters.map(|member| member.node).filter(|node| *node != config.id).collect();
     let links = dialler.open_others_blocking(&config.addresses(), config.id)?;
     let lacks_state = |node: &NodeId| {
-        links.iter().any(|link| link.welcome.node == *node && link.stage() == Stage::Incomplete)
+        links.iter().any(|link| link.welcome.node == *node && link.facts.stage == Stage::Incomplete)
     };
     Ok(!others.iter().all(lacks_state))
 }

@@ -31,7 +31,7 @@ pub(crate) enum Entry {
     WriteNamed { session: Index, number: u64, command: Bytes },
     /// Replaces the table of programs. Only the leader proposes this.
     Programs(Box<Programs>),
-    /// Changes the version of the state. Release 0.1.5 stops here, as every earlier program must.
+    /// Changes the version of the state. Every earlier program stops here.
     Upgrade(Step),
 }
 

@@ -14,7 +14,7 @@ use super::description::Programs;
 use super::encoding::Stored;
 use super::messages::Encoded;
 use super::replica::Replica;
-use super::wire::{Declined, Request, framed};
+use super::wire::{Declined, Request};
 
 /// Timeout for a member's answer, for which a write waits.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -79,7 +79,7 @@ async fn ask(replica: &Replica, member: NodeId, command: &Encoded) -> Option<Dec
             Some(link) => link,
             None => replica.dialler.open(&replica.address_of(member)?, deadline).await.ok()?,
         };
-        let reply = link.call(&framed(&Request::Decode(command.clone())), TIMEOUT, deadline).await;
+        let reply = link.call(&Request::Decode(command.clone()), TIMEOUT, deadline).await;
         Some((reply.ok()?, link))
     };
     let Some((reply, link)) = call.await else {

@@ -18,13 +18,13 @@ use tokio::time::Instant;
 use super::connections::Dialler;
 use super::description::{Description, Programs};
 use super::directory::Record;
-use super::encoding::{positional, postcard};
+use super::encoding::postcard;
 use super::machine::{Answer, Entry, Machine, Program, State, Unanswered};
-use super::messages::{Encoded, MAX_RESULT_BYTES};
+use super::messages::Encoded;
 use super::readers::{self, Readers};
 use super::sessions::Applied;
 use super::standby::Stage;
-use super::wire::{Declined, Facts, Group, Reply, Request, Welcome};
+use super::wire::{Declined, Facts, Group, Introduction, Reply, Request, Welcome};
 use super::{defaults, snapshot, survey, upgrade};
 
 /// Maximum number of views of a disk for queries. Each may take a thread and a file.
@@ -138,40 +138,49 @@ impl Replica {
         Ok(())
     }
 
-    pub(super) async fn execute(&self, request: Request) -> Result<Reply, Declined> {
-        // An inspection is part of each hello, which must not wait.
-        if !matches!(request, Request::Inspect) {
-            if let Some(time) = self.serves_from.filter(|time| Instant::now() < *time) {
-                tokio::time::sleep_until(time).await;
-            }
-            self.check_split()?;
+    pub(super) fn introduction(&self) -> Introduction {
+        Introduction {
+            name: self.name.clone(),
+            welcome: self.welcome.clone(),
+            group: self.group(),
+            facts: self.facts(),
         }
+    }
+
+    pub(super) fn facts(&self) -> Facts {
+        Facts {
+            is_pending: self.founding.is_pending(),
+            founding: self.founding.id(),
+            state_version: self.program.own.state_version(),
+            // A member that has lost its directory answers too, and must not be taken for one that can lead.
+            stage: match self.handle.status().log.last {
+                Index::ZERO => Stage::Incomplete,
+                _ => self.program.stage(),
+            },
+            is_closing: self.is_closing.load(Relaxed),
+        }
+    }
+
+    pub(super) async fn execute(&self, request: Request) -> Result<Reply, Declined> {
+        if let Some(time) = self.serves_from.filter(|time| Instant::now() < *time) {
+            tokio::time::sleep_until(time).await;
+        }
+        self.check_split()?;
         match request {
-            Request::Inspect => Ok(Reply::Facts(Facts {
-                is_pending: self.founding.is_pending(),
-                founding: self.founding.id(),
-                state_version: self.program.own.state_version(),
-                // A member that has lost its directory answers too, and must not be taken for one that can lead.
-                stage: match self.handle.status().log.last {
-                    Index::ZERO => Stage::Incomplete,
-                    _ => self.program.stage(),
-                },
-                is_closing: self.is_closing.load(Relaxed),
-            })),
             Request::CompareDefault(other) => {
                 self.compare_default(other).await.map(|()| Reply::Changed)
             }
             Request::Propose(entry) => self.propose(entry).await.map(Reply::Applied),
-            Request::Unused => Err(Declined::Refused("the request is unknown".into())),
             Request::Read { query, is_local, .. } => {
                 self.read(query, is_local).await.map(Reply::Answer)
             }
-            Request::Change(change) => self.change(change).await.map(|()| Reply::Changed),
-            Request::Transfer(node) => self.transfer(node).await.map(|()| Reply::Changed),
-            Request::Describe => {
-                Ok(Reply::Description(Box::new(self.program.own.clone()), self.program.build))
-            }
-            Request::Inherit(first) => self.inherit(*first).map(|()| Reply::Changed),
+            Request::Change { change } => self.change(change).await.map(|()| Reply::Changed),
+            Request::Transfer { to } => self.transfer(to).await.map(|()| Reply::Changed),
+            Request::Describe {} => Ok(Reply::Description {
+                description: Box::new(self.program.own.clone()),
+                build: self.program.build,
+            }),
+            Request::Inherit { first } => self.inherit(*first).map(|()| Reply::Changed),
             Request::Decode(command) => {
                 let programs = self.programs();
                 let read =
@@ -252,18 +261,7 @@ impl Replica {
         if self.is_closing.load(Relaxed) {
             return Err(Declined::Unavailable("the node shuts down".into()));
         }
-        let applied = self.result(self.handle.write(postcard(&entry)).await)?;
-
-        // A leader of 0.1.5 may have logged the first copy of this command without names. The client's
-        // types may differ from those by which that response was encoded.
-        if let Applied::Done { index, response: Some(response) } = &applied
-            && let Some(programs) = self.programs()
-            && let Ok(named) = positional::add_names(&programs.first.response, response)
-            && named.len() <= MAX_RESULT_BYTES
-        {
-            return Ok(Applied::DoneNamed { index: *index, response: Some(named) });
-        }
-        Ok(applied)
+        self.result(self.handle.write(postcard(&entry)).await)
     }
 
     /// Checks that every member reads a command. Any other in the log would stop a node.

@@ -7,14 +7,15 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use synod_net::Arrival;
+use synod_net::hello::{Hello, Version};
 use synod_tls::Stranger;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::timeout;
 
-use super::messages::MAX_REQUEST_BYTES;
 use super::replica::Replica;
 use super::wire::{
-    Connection, Declined, Hello, REVISION, Reply, Request, framed, framed_in, receive,
+    Connection, Declined, HELLO, Reply, Request, Response, encode_response, receive,
+    receive_request, release_0_1_6, with_names,
 };
 
 /// Maximum number of client connections. Further ones are closed, and their clients retry.
@@ -59,20 +60,14 @@ async fn serve(replica: &Replica, arrival: Arrival) -> io::Result<()> {
         stream.certificate().is_none_or(|caller| caller.is_node() || caller.name == "root");
     let mut connection = Connection::new(stream);
 
-    let hello: Hello = timeout(CLIENT_TIMEOUT, receive(&mut connection, 0)).await??;
-    if let Err(why) = admitted.and_then(|()| hello.check(&replica.name)) {
-        return connection.send(&framed(&Err::<(), _>(Declined::Refused(why)))).await;
-    }
-    let welcome = Ok::<_, Declined>((&replica.welcome, replica.group()));
-    connection.send(&framed_in(REVISION, &welcome)).await?;
-
+    let Some(version) = welcome(replica, &mut connection, admitted).await? else { return Ok(()) };
     loop {
-        let request =
-            timeout(CLIENT_TIMEOUT, receive(&mut connection, MAX_REQUEST_BYTES)).await??;
+        let request = receive_request(&mut connection, version, || replica.facts());
+        let request = timeout(CLIENT_TIMEOUT, request).await??;
         let reply = match request {
-            Request::Change(_)
-            | Request::Transfer(_)
-            | Request::Inherit(_)
+            Request::Change { .. }
+            | Request::Transfer { .. }
+            | Request::Inherit { .. }
             | Request::CompareDefault(_)
                 if !may_operate =>
             {
@@ -81,21 +76,47 @@ async fn serve(replica: &Replica, arrival: Arrival) -> io::Result<()> {
                 ))
             }
             Request::Read { notice_ms, .. } => {
-                read_with_notices(replica, &mut connection, request, notice_ms).await?
+                read_with_notices(replica, &mut connection, version, request, notice_ms).await?
             }
             _ => replica.execute(request).await,
         };
-        timeout(CLIENT_TIMEOUT, connection.send(&framed(&reply))).await??;
+        timeout(CLIENT_TIMEOUT, connection.send(&encode_response(version, reply))).await??;
     }
+}
+
+/// Performs the handshake. Returns the connection's version, unless the client is turned away.
+async fn welcome(
+    replica: &Replica,
+    connection: &mut Connection,
+    admitted: Result<(), String>,
+) -> io::Result<Option<Version>> {
+    let first = timeout(CLIENT_TIMEOUT, receive(connection, 0)).await??;
+    let own = admitted.map(|()| replica.introduction()).map_err(Declined::Refused);
+    let Some(hello) = Hello::from_frame(&first).or_else(|| release_0_1_6::hello_in(&first)) else {
+        let (answer, is_welcome) = release_0_1_6::answer(&first, own)?;
+        connection.send(&answer).await?;
+        return Ok(is_welcome.then_some(Version::WITHOUT_HELLO));
+    };
+
+    // A client without a common version finds that out from the hello alone.
+    let mut answer = Vec::new();
+    HELLO.write_frame(&mut answer);
+    let version = HELLO.agree(Some(hello)).ok();
+    if version.is_some() {
+        answer.extend(with_names(&own));
+    }
+    connection.send(&answer).await?;
+    Ok(own.ok().and(version))
 }
 
 /// Keeps the client of a slow query waiting, which would otherwise repeat it at another node.
 async fn read_with_notices(
     replica: &Replica,
     connection: &mut Connection,
+    version: Version,
     request: Request,
     notice_ms: u64,
-) -> io::Result<Result<Reply, Declined>> {
+) -> io::Result<Response> {
     let interval = Duration::from_millis(notice_ms.max(MIN_NOTICE_MS));
     let mut read = pin!(replica.execute(request));
     loop {
@@ -105,7 +126,7 @@ async fn read_with_notices(
 
         // A node that is merely behind stays silent, because another one would answer sooner.
         if replica.program.running_queries.load(Relaxed) > 0 {
-            let notice = framed(&Ok::<_, Declined>(Reply::Working));
+            let notice = encode_response(version, Ok(Reply::Working));
             timeout(CLIENT_TIMEOUT, connection.send(&notice)).await??;
         }
     }

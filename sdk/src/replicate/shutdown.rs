@@ -16,7 +16,7 @@ use super::machine::State;
 use super::replica::Replica;
 use super::standby::Stage;
 use super::upgrade::{self, Voters};
-use super::wire::{Request, framed};
+use super::wire::Request;
 
 /// Timeout for each step that depends on other nodes, which may be stopping too.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -77,9 +77,8 @@ async fn place_leader(replica: &Replica, voters: &mut Voters) {
     let leader = || replica.handle.status().log.leader;
 
     // Each node is marked as closing before it asks, so of two that stop at once, one sees the other's mark.
-    let staying =
-        voters.links.iter().filter(|link| !link.facts.is_some_and(|facts| facts.is_closing));
-    let successor = staying.clone().find(|link| link.stage() == Stage::Serving);
+    let staying = voters.links.iter().filter(|link| !link.facts.is_closing);
+    let successor = staying.clone().find(|link| link.facts.stage == Stage::Serving);
     if let Some(successor) = successor.filter(|_| voters.is_majority(staying.count())) {
         if leader() == Some(own) {
             replica.handle.operate(Operation::Transfer(Some(successor.welcome.node))).await;
@@ -94,7 +93,7 @@ async fn place_leader(replica: &Replica, voters: &mut Voters) {
             return;
         }
         if let Some(link) = voters.links.iter_mut().find(|link| Some(link.welcome.node) == leader) {
-            let request = framed(&Request::Transfer(own));
+            let request = Request::Transfer { to: own };
             if let Ok(Ok(_)) = link.call(&request, TIMEOUT, Instant::now() + TIMEOUT).await {
                 return;
             }

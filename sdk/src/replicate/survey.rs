@@ -19,7 +19,7 @@ use super::messages::MAX_REQUEST_BYTES;
 use super::replica::Replica;
 use super::standby::Stage;
 use super::upgrade;
-use super::wire::{Declined, Group, Reply, Request, cluster_id, framed};
+use super::wire::{Declined, Group, Reply, Request, cluster_id};
 
 /// Interval between two surveys.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -144,8 +144,8 @@ async fn ask(replica: &Replica, node: NodeId, address: &str, kept: &mut Option<L
         },
     };
     let found = if link.group.cluster == replica.cluster.0 {
-        match link.call(&framed(&Request::Describe), TIMEOUT, deadline).await {
-            Ok(Ok(Reply::Description(description, build))) => Found::Program(description, build),
+        match link.call(&Request::Describe {}, TIMEOUT, deadline).await {
+            Ok(Ok(Reply::Description { description, build })) => Found::Program(description, build),
             _ => return Found::Silent,
         }
     } else {
@@ -227,10 +227,10 @@ pub(super) async fn prepare_newcomer(
 
     // The newcomer may apply the whole log to its own `Default`.
     let sample = lock(&replica.record).sample.clone();
-    let sample = sample.filter(|sample| link.facts.is_some() && sample.len() <= MAX_REQUEST_BYTES);
-    let inherit = Request::Inherit(Box::new(types.first.clone()));
+    let sample = sample.filter(|sample| sample.len() <= MAX_REQUEST_BYTES);
+    let inherit = Request::Inherit { first: Box::new(types.first.clone()) };
     for request in sample.map(Request::CompareDefault).into_iter().chain([inherit]) {
-        match link.call(&framed(&request), TIMEOUT, Instant::now() + TIMEOUT).await {
+        match link.call(&request, TIMEOUT, Instant::now() + TIMEOUT).await {
             Ok(Ok(_)) => {}
             Ok(Err(Declined::Refused(why))) => return refused(&format!("cannot join: {why}")),
             Ok(Err(_)) | Err(_) => return Err(silent()),

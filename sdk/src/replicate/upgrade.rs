@@ -52,7 +52,7 @@ impl Voters {
     }
 
     pub(super) fn find(&self, stage: Stage) -> Option<NodeId> {
-        self.links.iter().find(|link| link.stage() == stage).map(|link| link.welcome.node)
+        self.links.iter().find(|link| link.facts.stage == stage).map(|link| link.welcome.node)
     }
 
     fn get(&self, node: NodeId) -> Option<&Link> {
@@ -114,7 +114,7 @@ pub(super) async fn cancel_abandoned(replica: &Replica) {
 /// An upgrade stops each node with an earlier program, so it waits for a majority and for every voter that runs.
 fn is_due(replica: &Replica, voters: &Voters) -> bool {
     let own = replica.program.own.state_version();
-    let upgraded = voters.links.iter().filter(|link| link.state_version() >= Some(own)).count();
+    let upgraded = voters.links.iter().filter(|link| link.facts.state_version >= own).count();
 
     let status = replica.handle.status().log;
     let is_voter =
@@ -127,13 +127,14 @@ fn is_due(replica: &Replica, voters: &Voters) -> bool {
 fn problem(replica: &Replica, voters: &Voters) -> Option<String> {
     let own = replica.program.own.state_version();
     let leader = replica.handle.status().log.leader.and_then(|leader| voters.get(leader));
-    if leader.is_some_and(|link| link.stage() == Stage::Serving && link.state_version() < Some(own))
+    if leader
+        .is_some_and(|link| link.facts.stage == Stage::Serving && link.facts.state_version < own)
     {
         return None;
     }
 
     let is_stuck = replica.program.stage() == Stage::Incomplete
-        && voters.links.iter().all(|link| link.stage() == Stage::Incomplete);
+        && voters.links.iter().all(|link| link.facts.stage == Stage::Incomplete);
     let waits = waiting(own);
     Some(if is_stuck {
         format!(

@@ -18,3 +18,4 @@ mod strangers;
 mod upgrade;
 mod values;
 mod versions;
+mod wire;

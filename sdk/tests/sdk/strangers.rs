@@ -74,5 +74,5 @@ async fn a_client_of_an_older_release_is_told_to_upgrade() {
     let mut connection = Framed::new(TcpStream::connect(&group.peers[&1]).await.unwrap());
     connection.send(&hello).await.unwrap();
     let answer = connection.receive(|buffer| frame::read(buffer, 1 << 20)).await.unwrap();
-    assert!(String::from_utf8_lossy(&answer.payload).contains("0.1.5 or later"));
+    assert!(String::from_utf8_lossy(&answer.payload).contains("0.1.6 or later"));
 }

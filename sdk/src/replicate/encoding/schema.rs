@@ -18,8 +18,8 @@ pub(crate) struct Schema {
     fingerprint: u64,
     /// The first is that of the type itself.
     shapes: Vec<Shape>,
-    /// Each [`Note`] follows the id of its shape. Both are texts, because release 0.1.5 must decode this
-    /// field. That release has stored aliases here, which match no id.
+    /// Each [`Note`] follows the id of its shape. Both are texts, because the field is stored.
+    /// Release 0.1.5 has stored aliases here, which match no id.
     notes: Vec<(String, String)>,
 }
 
