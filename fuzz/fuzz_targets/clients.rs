@@ -5,10 +5,11 @@
 
 use bytes::{Bytes, BytesMut};
 use libfuzzer_sys::fuzz_target;
+use synod_client::wire::{FromClient, FromServer, Opening};
 use synod_codec::frame;
 use synod_consensus::{Index, StateMachine};
 use synod_kv_core::Store;
-use synod_kv_core::wire::{Ask, FromClient, FromServer};
+use synod_kv_core::wire::Ask;
 
 const MAX_REQUEST_BYTES: usize = 64 << 10;
 
@@ -16,8 +17,9 @@ fuzz_target!(|frames: Vec<(u8, Vec<u8>)>| {
     let mut bytes = Vec::new();
     for (kind, payload) in &frames {
         // Limit the frame kind to a range in which most values are valid.
-        frame::write(kind % 20, 0, &mut bytes, |out| out.extend_from_slice(payload));
+        frame::write(kind % 22, 0, &mut bytes, |out| out.extend_from_slice(payload));
     }
+    drop(Opening::read(&mut BytesMut::from(&bytes[..])));
     let mut buffer = BytesMut::from(&bytes[..]);
     while let Ok(Some(message)) = FromServer::read(&mut buffer) {
         drop(message);

@@ -1,32 +1,24 @@
-//! The client's protocol between a client and a server, over one connection.
+//! The messages of the client port's native protocol, and the compact encoding of the frequent ones.
 //!
-//! Each message is a [frame]. The client sends [`Hello`]. The server answers with [`Welcome`], or
-//! sends [`Goodbye`] and closes. The client may then pipeline [`Request`]s. Each gets one [`Reply`]
-//! with its id, in any order. A [`Watch`] instead receives a stream of [`WatchMessage`] messages until it
-//! ends. A server that cannot continue sends [`Goodbye`] and closes.
-//!
-//! [`Hello`] and [`Goodbye`] have the same layout in every version, so that incompatible peers can
-//! report why they disconnect.
+//! The module `wire` of `synod-client` describes the protocol, and encodes the messages that carry names.
 
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod_codec::frame::{self, Frame, FrameError};
 use synod_codec::{Malformed, check_density, decode, encode};
 use synod_consensus::{Change, Contact, Refusal, Status};
-use synod_engine::{ClusterId, NodeId};
+use synod_engine::{ClusterId, FoundingId, NodeId};
 
 use crate::message::{Answer, Query, Response, Revision};
 use crate::mvcc;
 
-pub mod admin;
 mod command;
-pub mod founding;
-mod kind;
+pub mod kind;
 mod request;
 mod watch;
 
@@ -35,45 +27,64 @@ pub use command::{
     is_mvcc_write, is_write_of_one_key, op_of_write,
 };
 pub use request::{
-    write_command, write_operation, write_query, write_read, write_services, write_stale,
-    write_status,
+    write_command, write_query, write_read, write_services, write_stale, write_status,
 };
 pub use watch::{
     Ended, Filter, Watch, WatchMessage, write_cancel, write_events, write_progress, write_watch,
     write_watch_message,
 };
 
-/// The version of the protocol. Client and server must have the same.
-pub const PROTOCOL: u16 = 6;
-
-/// Largest message that a client reads, in bytes: beyond every bound of the store.
-pub const MAX_REPLY_BYTES: usize = 8 << 20;
-
 /// Maximum bytes of encoded events in one message. A larger revision is reported as compacted.
 pub const MAX_EVENTS_BYTES: usize = 7 << 20;
 
-/// The client's first message.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Hello {
-    /// The version that the client speaks.
-    pub protocol: u16,
-    /// The expected cluster; `None` accepts any.
-    pub cluster: Option<ClusterId>,
-}
+/// Bytes of the id at the start of a request or of a watch's message.
+pub const ID_BYTES: usize = 8;
 
-/// The server's first message to a client that it serves.
+/// Maximum bytes of a request outside its keys and values.
+pub const MAX_DENSE_BYTES: usize = 256 << 10;
+
+/// The server's first message after its hello.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Welcome {
-    /// The version that both speak: the client's.
-    pub protocol: u16,
-    /// The server's cluster.
+    /// The server's cluster. The client checks that it is the expected one.
     pub cluster: ClusterId,
+    pub affiliation: Affiliation,
     /// The server's node id.
     pub node: NodeId,
     /// The leader, if the server knows one.
     pub leader: Option<Leader>,
     /// The limits of this connection.
     pub limits: Limits,
+}
+
+/// The founding that a node belongs to.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+pub enum Affiliation {
+    /// The node's cluster has no founding id yet, or the node joins and has met no peer.
+    #[default]
+    Unknown,
+    /// The node is empty, and has neither founded nor joined a cluster.
+    Pending,
+    /// The node belongs to this founding.
+    Of(FoundingId),
+}
+
+impl Affiliation {
+    /// The founding's id, if the node has one.
+    #[must_use]
+    pub fn id(self) -> Option<FoundingId> {
+        match self {
+            Self::Of(id) => Some(id),
+            Self::Unknown | Self::Pending => None,
+        }
+    }
+
+    /// Whether the node may serve a caller that belongs to the founding `caller`. The members of an
+    /// upgraded cluster learn their id one after another, so an unknown founding is no obstacle.
+    #[must_use]
+    pub fn serves(self, caller: FoundingId) -> bool {
+        self == Self::Unknown || self == Self::Of(caller)
+    }
 }
 
 /// The leader's id and address.
@@ -95,9 +106,11 @@ pub struct Limits {
 }
 
 /// The reason why the server closes the connection. Unanswered requests may or may not take effect.
+///
+/// A goodbye may precede the hello, so its encoding never changes. New variants go at the end.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Goodbye {
-    /// The server does not support the client's version.
+    /// Neither side has sent a hello that the other reads, and their versions differ.
     Protocol {
         /// The version that the server speaks.
         speaks: u16,
@@ -112,10 +125,17 @@ pub enum Goodbye {
         /// The connection limit.
         max: u32,
     },
-    /// The server could not parse the client's input, denied access, or found the client too old.
+    /// The server could not parse the client's input.
     Malformed(String),
     /// The server is shutting down.
     ShuttingDown,
+    /// The server denies the client access.
+    Denied {
+        reason: String,
+        /// Whether a retry would be denied too. A node that has not loaded its users yet denies
+        /// only for the time being.
+        is_lasting: bool,
+    },
 }
 
 /// A client request.
@@ -165,9 +185,14 @@ pub enum Ask {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Operation {
     /// Change the membership. All listed changes are applied as one.
-    Change(Vec<Change>),
+    Change {
+        changes: Vec<Change>,
+        /// Whether a removal may drop the last copies of data. Otherwise the leader refuses it.
+        #[serde(default)]
+        accepts_loss: bool,
+    },
     /// Hand leadership to this voter, or to the best one.
-    Transfer(Option<NodeId>),
+    Transfer { to: Option<NodeId> },
 }
 
 /// The reply to one request.
@@ -260,132 +285,53 @@ pub struct ServiceReport {
     pub log: Status,
 }
 
-/// A message from a client.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum FromClient {
-    /// The first message, sent once.
-    Hello(Hello),
-    /// Any later message.
-    Request(Request),
-}
-
-/// A message from a server.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum FromServer {
-    /// The first message, sent once.
-    Welcome(Welcome),
-    /// The reply to a request.
-    Reply(Reply),
-    /// The client addresses (`host:port`) of all members known to the server, itself included. Sent
-    /// after the welcome and on every change.
-    Members(Vec<String>),
-    /// A message for the watch with this id.
-    Watch(u64, WatchMessage),
-    /// All events up to this revision have been sent to every watch of the connection that has
-    /// begun and not ended.
-    Progress(Revision),
-    /// The last message, sent once.
-    Goodbye(Goodbye),
-}
-
-const ID_BYTES: usize = 8;
-
-/// Maximum bytes of a request outside its keys and values.
-const MAX_DENSE_BYTES: usize = 256 << 10;
-
 /// Decodes a request that contains lists.
-fn decode_lists<T: DeserializeOwned>(payload: &[u8]) -> Result<T, Malformed> {
+pub fn decode_lists<T: DeserializeOwned>(payload: &[u8]) -> Result<T, Malformed> {
     check_density::<T>(payload, MAX_DENSE_BYTES)?;
     decode(payload)
 }
 
-impl FromClient {
-    /// Takes the next message out of `buffer`; `None` if it is not complete yet.
-    ///
-    /// # Errors
-    /// [`Garbled`]; the connection must be closed.
-    pub fn read(buffer: &mut BytesMut, max_request_bytes: usize) -> Result<Option<Self>, Garbled> {
-        frame::read(buffer, max_request_bytes + ID_BYTES)?.map(Self::parse).transpose()
-    }
-
-    fn parse(mut frame: Frame) -> Result<Self, Garbled> {
-        let ask = match frame.kind {
-            kind::HELLO => return Ok(Self::Hello(decode(&frame.payload)?)),
-            kind::WRITE..=kind::STATUS
-            | kind::STALE..=kind::CANCEL
-            | kind::OPERATE
-            | kind::SERVICES
-            | kind::EVALUATE
-                if frame.payload.len() < ID_BYTES =>
-            {
-                return Err(Garbled::Kind(frame.kind));
-            }
-            kind::WRITE => |payload: Bytes| -> Result<Ask, Malformed> {
-                // A write of one key has no lists, and the check would copy its value.
-                if !is_write_of_one_key(&payload) {
-                    check_density::<crate::message::Command>(&payload, MAX_DENSE_BYTES)?;
+impl Request {
+    /// Decodes a compact request.
+    pub fn parse(frame: Frame) -> Result<Self, Garbled> {
+        let kind = frame.kind;
+        Self::parse_with(frame, |payload| {
+            Ok(match kind {
+                kind::WRITE => {
+                    // A write of one key has no lists, and the check would copy its value.
+                    if !is_write_of_one_key(&payload) {
+                        check_density::<crate::message::Command>(&payload, MAX_DENSE_BYTES)?;
+                    }
+                    Ask::Write(payload)
                 }
-                Ok(Ask::Write(payload))
-            },
-            kind::READ => |payload: Bytes| decode(&payload).map(Ask::Read),
-            kind::OPERATE => |payload: Bytes| decode_lists(&payload).map(Ask::Operate),
-            kind::STATUS => |payload: Bytes| decode(&payload).map(|()| Ask::Status),
-            kind::SERVICES => |payload: Bytes| decode(&payload).map(|()| Ask::Services),
-            kind::STALE => |payload: Bytes| {
-                let (at_least, query) = decode(&payload)?;
-                Ok(Ask::Stale { query, at_least })
-            },
-            kind::EVALUATE => |payload: Bytes| {
-                let (at_least, read) = decode_lists(&payload)?;
-                Ok(Ask::Evaluate { read, at_least })
-            },
-            kind::WATCH => |payload: Bytes| decode(&payload).map(Ask::Watch),
-            kind::CANCEL => |payload: Bytes| decode(&payload).map(|()| Ask::Cancel),
-            kind => return Err(Garbled::Kind(kind)),
-        };
-        let id = frame.payload.get_u64_le();
-        Ok(Self::Request(Request { id, ask: ask(frame.payload)? }))
-    }
-}
-
-impl FromServer {
-    /// Takes the next message out of `buffer`; `None` if it is not complete yet.
-    ///
-    /// # Errors
-    /// [`Garbled`]; the connection must be closed.
-    pub fn read(buffer: &mut BytesMut) -> Result<Option<Self>, Garbled> {
-        frame::read(buffer, MAX_REPLY_BYTES)?.map(Self::parse).transpose()
-    }
-
-    fn parse(Frame { kind, mut payload, .. }: Frame) -> Result<Self, Garbled> {
-        fn whole<T: DeserializeOwned>(payload: &Bytes) -> Result<T, Garbled> {
-            Ok(decode(payload)?)
-        }
-        Ok(match kind {
-            kind::WELCOME => Self::Welcome(whole(&payload)?),
-            kind::GOODBYE => Self::Goodbye(whole(&payload)?),
-            kind::REPLY => Self::Reply(whole(&payload)?),
-            kind::WATCH_MESSAGE if payload.len() >= ID_BYTES => {
-                Self::Watch(payload.get_u64_le(), whole(&payload)?)
-            }
-            kind::PROGRESS => Self::Progress(whole(&payload)?),
-            kind::MEMBERS => Self::Members(whole(&payload)?),
-            kind => return Err(Garbled::Kind(kind)),
+                kind::READ => Ask::Read(decode(&payload)?),
+                kind::STATUS => decode(&payload).map(|()| Ask::Status)?,
+                kind::SERVICES => decode(&payload).map(|()| Ask::Services)?,
+                kind::STALE => {
+                    let (at_least, query) = decode(&payload)?;
+                    Ask::Stale { query, at_least }
+                }
+                kind::EVALUATE => {
+                    let (at_least, read) = decode_lists(&payload)?;
+                    Ask::Evaluate { read, at_least }
+                }
+                kind::WATCH => Ask::Watch(decode(&payload)?),
+                kind::CANCEL => decode(&payload).map(|()| Ask::Cancel)?,
+                kind => return Err(Garbled::Kind(kind)),
+            })
         })
     }
-}
 
-impl Hello {
-    /// Appends the encoded message to `out`.
-    pub fn write(&self, out: &mut Vec<u8>) {
-        frame::write(kind::HELLO, 0, out, |out| encode(self, out));
-    }
-}
-
-impl Welcome {
-    /// Appends the encoded message to `out`.
-    pub fn write(&self, out: &mut Vec<u8>) {
-        frame::write(kind::WELCOME, 0, out, |out| encode(self, out));
+    /// Decodes the id of a request, and leaves the rest to `parse`.
+    pub fn parse_with(
+        mut frame: Frame,
+        parse: impl FnOnce(Bytes) -> Result<Ask, Garbled>,
+    ) -> Result<Self, Garbled> {
+        if frame.payload.len() < ID_BYTES {
+            return Err(Garbled::Kind(frame.kind));
+        }
+        let id = frame.payload.get_u64_le();
+        Ok(Self { id, ask: parse(frame.payload)? })
     }
 }
 
@@ -413,10 +359,12 @@ pub fn write_members(addresses: &[String], out: &mut Vec<u8>) {
 pub enum Garbled {
     /// Not a frame.
     Frame(FrameError),
-    /// A frame of an unexpected kind, or too short for its kind.
+    /// A frame of an unexpected kind, or of an impossible size for its kind.
     Kind(u8),
     /// A frame whose payload does not match its kind.
     Content(Malformed),
+    /// The same, for a payload that carries names.
+    Named(String),
 }
 
 impl From<FrameError> for Garbled {
@@ -437,6 +385,7 @@ impl fmt::Display for Garbled {
             Self::Frame(error) => error.fmt(f),
             Self::Kind(kind) => write!(f, "an unexpected message of kind {kind}"),
             Self::Content(error) => error.fmt(f),
+            Self::Named(error) => f.write_str(error),
         }
     }
 }
@@ -446,14 +395,11 @@ impl core::error::Error for Garbled {}
 impl fmt::Display for Goodbye {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Protocol { speaks } if *speaks < PROTOCOL => write!(
+            Self::Protocol { speaks } => write!(
                 f,
-                "the server is too old: it speaks version {speaks} of the protocol, not \
-                 {PROTOCOL}; stop all nodes to upgrade, or upgrade to 0.1.5 first"
+                "the server is too old: it speaks version {speaks} of the protocol; stop all nodes \
+                 to upgrade, or upgrade to 0.1.5 first"
             ),
-            Self::Protocol { speaks } => {
-                write!(f, "the server speaks version {speaks} of the protocol, not {PROTOCOL}")
-            }
             Self::OtherCluster { cluster } => {
                 write!(f, "the server belongs to cluster {:016x}", cluster.0)
             }
@@ -462,6 +408,7 @@ impl fmt::Display for Goodbye {
             }
             Self::Malformed(what) => write!(f, "the server could not understand: {what}"),
             Self::ShuttingDown => write!(f, "the server is being stopped"),
+            Self::Denied { reason, .. } => f.write_str(reason),
         }
     }
 }

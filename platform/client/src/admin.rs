@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_api::wire::FromServer;
-use synod_api::wire::admin::{self, Message};
 use synod_engine::NodeId;
 use synod_lifecycle::{AdminReply, AdminRequest, ClusterCommand};
+use synod_net::named;
 use synod_tls::Connector;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::members::{ANSWER, PAUSE};
 use crate::operator::{leader_of, open};
+use crate::wire::{FromServer, write_admin};
 use crate::{Nodes, NotOperated, OpenError, Operator, Options};
 
 /// Sends one admin request to the node that serves clients at `address`.
@@ -26,16 +26,15 @@ pub async fn ask_admin(
 ) -> Result<AdminReply, OpenError> {
     let exchange = async {
         let mut connection = open(address, options).await?;
-        let request = serde_json::to_vec(request).expect("requests are valid JSON");
-        connection.write(|out| admin::write(&request, out));
+        let mut encoded = Vec::new();
+        named::encode(request, &mut encoded);
+        connection.write(|out| write_admin(&encoded, out));
         loop {
-            match connection.read_admin()? {
-                Some(Message::Admin(reply)) => {
-                    return Ok(serde_json::from_slice(&reply).map_err(std::io::Error::from)?);
+            match connection.read()? {
+                Some(FromServer::Admin(reply)) => {
+                    return Ok(named::decode(&reply).map_err(std::io::Error::other)?);
                 }
-                Some(Message::KvClient(FromServer::Goodbye(goodbye))) => {
-                    return Err(OpenError::Goodbye(goodbye));
-                }
+                Some(FromServer::Goodbye(goodbye)) => return Err(goodbye.into()),
                 Some(_) => {}
                 None => connection.progress().await?,
             }

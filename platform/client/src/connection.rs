@@ -6,14 +6,15 @@ use std::pin::{Pin, pin};
 use std::task::Poll;
 
 use bytes::BytesMut;
-use synod_api::wire::founding::{self, Affiliation};
-use synod_api::wire::{FromServer, Garbled, Goodbye, Hello, Limits, PROTOCOL, Welcome, admin};
+use synod_api::wire::{Affiliation, Garbled, Goodbye, Limits, Welcome};
 use synod_engine::{ClusterId, FoundingId};
+use synod_net::hello::{Mismatch, Version};
 use synod_tls::{Connector, Denial, Stream};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
 
 use crate::options::Options;
+use crate::wire::{FromServer, HELLO, release_0_1_6};
 
 const READ_BYTES: usize = 64 << 10;
 /// Bytes that wait to be sent before more calls are held back.
@@ -37,6 +38,9 @@ pub enum OpenError {
     /// The server belongs to another cluster.
     #[error("the server belongs to cluster {id:016x}", id = .0.0)]
     OtherCluster(ClusterId),
+    /// Client and server have no version of the protocol in common.
+    #[error("{0}")]
+    Version(#[from] Mismatch),
     /// The server does not use the client's protocol.
     #[error("not a server of this protocol: {0}")]
     Garbled(#[from] Garbled),
@@ -45,14 +49,23 @@ pub enum OpenError {
     NoWelcome,
 }
 
+impl From<Goodbye> for OpenError {
+    fn from(goodbye: Goodbye) -> Self {
+        match goodbye {
+            Goodbye::Denied { reason, is_lasting: true } => Self::Denied(Denial::Rejected(reason)),
+            Goodbye::Denied { reason, is_lasting: false } => Self::Denied(Denial::ForNow(reason)),
+            Goodbye::OtherCluster { cluster } => Self::OtherCluster(cluster),
+            goodbye => Self::Goodbye(goodbye),
+        }
+    }
+}
+
 impl OpenError {
     /// The server's cluster, if it is not the one that was asked for.
     #[must_use]
     pub fn other_cluster(&self) -> Option<ClusterId> {
         match self {
-            Self::OtherCluster(cluster) | Self::Goodbye(Goodbye::OtherCluster { cluster }) => {
-                Some(*cluster)
-            }
+            Self::OtherCluster(cluster) => Some(*cluster),
             _ => None,
         }
     }
@@ -101,8 +114,7 @@ pub(crate) struct Connection {
     /// Total bytes written to the socket.
     sent: u64,
     pub(crate) welcome: Welcome,
-    /// The server's founding at the time of the welcome.
-    pub(crate) affiliation: Affiliation,
+    pub(crate) version: Version,
     pub(crate) address: String,
     /// Time of the last input from the server, or of the first request after an idle period.
     pub(crate) last_received: Instant,
@@ -123,29 +135,22 @@ impl Connection {
         let mut stream = connector.connect(&address).await?;
         let mut output = Vec::new();
         connector.credential().inspect(|credential| credential.write(&mut output));
-        founding::write_hello(Hello { protocol: PROTOCOL, cluster }, &mut output);
+        release_0_1_6::write_greeting(cluster, &mut output);
         stream.write_all(&output).await?;
         output.clear();
         let mut input = BytesMut::with_capacity(READ_BYTES);
-        let mut affiliation = Affiliation::Unknown;
+        let mut reader = release_0_1_6::WelcomeReader::default();
+        let mut version = Version::WITHOUT_HELLO;
         let welcome = loop {
             if input.starts_with(b"HTTP/") {
                 let what = "this address speaks HTTP; clients have one of their own";
                 return Err(io::Error::new(io::ErrorKind::InvalidData, what).into());
             }
-            match founding::read_welcome(&mut input, &mut affiliation)? {
+            match reader.read(&mut input)? {
+                Some(FromServer::Hello(hello)) => version = HELLO.agree(Some(hello))?,
                 Some(FromServer::Welcome(welcome)) => break welcome,
-                Some(FromServer::Goodbye(Goodbye::Malformed(why))) => {
-                    let denied = Denial::decode(&why).map(OpenError::Denied);
-                    return Err(denied.unwrap_or(OpenError::Goodbye(Goodbye::Malformed(why))));
-                }
-                Some(FromServer::Goodbye(goodbye)) => return Err(OpenError::Goodbye(goodbye)),
-                Some(
-                    FromServer::Reply(_)
-                    | FromServer::Watch(..)
-                    | FromServer::Progress(_)
-                    | FromServer::Members(_),
-                ) => return Err(OpenError::NoWelcome),
+                Some(FromServer::Goodbye(goodbye)) => return Err(goodbye.into()),
+                Some(_) => return Err(OpenError::NoWelcome),
                 None if stream.read_buf(&mut input).await? == 0 => {
                     return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
                 }
@@ -163,7 +168,7 @@ impl Connection {
             taken: 0,
             sent: 0,
             welcome,
-            affiliation,
+            version,
             address,
             last_received,
             has_broken: false,
@@ -173,13 +178,18 @@ impl Connection {
     /// Refuses a server outside the founding that the current connector is bound to, if any.
     pub(crate) fn check_founding(self, pending: Pending) -> Result<Self, OpenError> {
         let Some(own) = Connector::current().founding().map(FoundingId) else { return Ok(self) };
-        let why = match self.affiliation.id() {
-            _ if self.affiliation.serves(own) => return Ok(self),
+        let why = match self.affiliation().id() {
+            _ if self.affiliation().serves(own) => return Ok(self),
             None if pending == Pending::Accept => return Ok(self),
             None => "the server is empty, and belongs to no founding yet".into(),
             Some(other) => format!("the server belongs to founding {other}, not to {own}"),
         };
         Err(io::Error::other(why).into())
+    }
+
+    /// The server's founding at the time of the welcome.
+    pub(crate) fn affiliation(&self) -> Affiliation {
+        self.welcome.affiliation
     }
 
     pub(crate) fn limits(&self) -> Limits {
@@ -245,11 +255,6 @@ impl Connection {
     /// The next message that has come in whole.
     pub(crate) fn read(&mut self) -> Result<Option<FromServer>, Garbled> {
         FromServer::read(&mut self.input)
-    }
-
-    /// Like [`read`](Self::read), on a connection that awaits an admin reply.
-    pub(crate) fn read_admin(&mut self) -> Result<Option<admin::Message<FromServer>>, Garbled> {
-        admin::read_from_server(&mut self.input)
     }
 
     fn took(&mut self, count: usize) {

@@ -5,8 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_api::wire::founding::Affiliation;
-use synod_api::wire::{FromServer, WatchMessage};
+use synod_api::wire::{Affiliation, WatchMessage};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
@@ -21,6 +20,7 @@ use crate::search::{Search, SearchTarget};
 use crate::seen::Seen;
 use crate::watch::WatchError;
 use crate::watching::{NewWatch, Watching};
+use crate::wire::FromServer;
 
 /// Pause before sending to an overloaded server again.
 const BUSY_PAUSE: Duration = Duration::from_millis(5);
@@ -148,7 +148,7 @@ impl Driver {
     fn turn(&mut self, now: Instant) -> bool {
         // A server that was empty at its welcome may belong to any founding by now. Sessions and
         // revisions need a connection whose welcome has named the founding.
-        if self.link.connection().is_some_and(|open| open.affiliation == Affiliation::Pending)
+        if self.link.connection().is_some_and(|open| open.affiliation() == Affiliation::Pending)
             && (self.calls.has_session() || self.seen.revision() > 0)
         {
             self.lost();
@@ -322,8 +322,10 @@ impl Driver {
                     self.route.servers().learn(addresses);
                     continue;
                 }
-                FromServer::Goodbye(goodbye) => return Err(OpenError::Goodbye(goodbye)),
-                FromServer::Welcome(_) => return Err(OpenError::NoWelcome),
+                FromServer::Goodbye(goodbye) => return Err(goodbye.into()),
+                FromServer::Hello(_) | FromServer::Welcome(_) | FromServer::Admin(_) => {
+                    return Err(OpenError::NoWelcome);
+                }
             };
             if let Some(revision) = reply.outcome.revision() {
                 self.seen.raise(revision);

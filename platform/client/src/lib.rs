@@ -81,6 +81,7 @@ mod survey;
 mod table;
 mod watch;
 mod watching;
+pub mod wire;
 
 pub use admin::ask_admin;
 pub use connection::OpenError;

@@ -20,7 +20,7 @@ impl Lineage {
 
     /// Records a connection. Returns whether its server belongs to a replacement.
     pub(crate) fn is_replaced_by(&mut self, connection: &Connection) -> bool {
-        self.record(connection.welcome.cluster, connection.affiliation.id())
+        self.record(connection.welcome.cluster, connection.affiliation().id())
     }
 
     fn record(&mut self, cluster: ClusterId, founding: Option<FoundingId>) -> bool {

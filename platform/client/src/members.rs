@@ -263,13 +263,7 @@ impl Operator {
     /// # Errors
     /// [`NotOperated`].
     pub async fn change(&mut self, changes: Vec<Change>) -> Result<(), NotOperated> {
-        // On the wire, a removal that is listed twice accepts the loss.
-        let repeated = |change: Change| {
-            let accepts_loss = self.accepts_data_loss && matches!(change, Change::Remove(_));
-            std::iter::repeat_n(change, 1 + usize::from(accepts_loss))
-        };
-        let changes = changes.into_iter().flat_map(repeated).collect();
-        self.ask(Operation::Change(changes)).await
+        self.ask(Operation::Change { changes, accepts_loss: self.accepts_data_loss }).await
     }
 
     /// Waits until every service has adopted the cluster's membership. Services do so whether or
@@ -306,7 +300,7 @@ impl Operator {
     /// # Errors
     /// [`NotOperated`].
     pub async fn lead(&mut self, node: Option<NodeId>) -> Result<(), NotOperated> {
-        self.ask(Operation::Transfer(node)).await
+        self.ask(Operation::Transfer { to: node }).await
     }
 
     /// The options for a call that may take the time that is left, and no more than `most`.
@@ -406,7 +400,7 @@ impl Operator {
     /// Whether an eligible transfer target is reachable. Each attempt blocks writes, so a transfer
     /// to a dead node is not retried.
     async fn has_successor(&self, operation: &Operation) -> bool {
-        let Operation::Transfer(named) = operation else { return false };
+        let Operation::Transfer { to: named } = operation else { return false };
         let nodes = self.nodes(ANSWER).await;
         let may_lead =
             nodes.members.iter().filter(|it| it.seat == MemberRole::Voter && it.priority > 0);

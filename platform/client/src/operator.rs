@@ -5,10 +5,9 @@
 //! effect is refused as unchanged, so retries are safe.
 
 use synod_api::message::{Answer, Query, Revision};
-use synod_api::wire::{
-    FromServer, NodeReport, Operation, Outcome, Reply, write_operation, write_stale, write_status,
-};
+use synod_api::wire::{NodeReport, Operation, Outcome, Reply, write_stale, write_status};
 use synod_consensus::Refusal;
+use synod_net::hello::Version;
 use synod_tls::Denial;
 use tokio::time::timeout;
 
@@ -16,6 +15,7 @@ use crate::connection::{Connection, OpenError};
 use crate::error::{ReadError, Reason};
 use crate::options::Options;
 use crate::search::{Search, SearchTarget};
+use crate::wire::{FromServer, write_operation};
 
 /// The outcome of an operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -38,7 +38,7 @@ pub enum Operated {
 /// # Errors
 /// [`OpenError`] if the node cannot be reached or does not answer in time.
 pub async fn status_of(address: &str, options: &Options) -> Result<NodeReport, OpenError> {
-    match ask(address, options, |out| write_status(0, out)).await? {
+    match ask(address, options, |_, out| write_status(0, out)).await? {
         Outcome::Status(report) => Ok(report),
         _ => Err(OpenError::NoWelcome),
     }
@@ -55,7 +55,7 @@ pub async fn look(
     at_least: Revision,
     options: &Options,
 ) -> Result<Option<Answer>, OpenError> {
-    match ask(address, options, |out| write_stale(0, query, at_least, out)).await? {
+    match ask(address, options, |_, out| write_stale(0, query, at_least, out)).await? {
         Outcome::Read(answer) => Ok(Some(answer)),
         Outcome::Behind { .. } => Ok(None),
         _ => Err(OpenError::NoWelcome),
@@ -89,7 +89,7 @@ pub async fn operate(
     operation: &Operation,
     options: &Options,
 ) -> Result<Operated, OpenError> {
-    match ask(address, options, |out| write_operation(0, operation, out)).await? {
+    match ask(address, options, |version, out| write_operation(version, 0, operation, out)).await? {
         Outcome::Operated => Ok(Operated::Done),
         Outcome::Refused { refusal, leader } => {
             let leader = leader.and_then(|leader| leader.address);
@@ -104,11 +104,12 @@ pub async fn operate(
 async fn ask(
     address: &str,
     options: &Options,
-    write: impl FnOnce(&mut Vec<u8>),
+    write: impl FnOnce(Version, &mut Vec<u8>),
 ) -> Result<Outcome, OpenError> {
     let answer = async {
         let mut connection = open(address, options).await?;
-        connection.write(write);
+        let version = connection.version;
+        connection.write(|out| write(version, out));
         connection.flush()?;
         loop {
             match connection.read()? {
@@ -120,11 +121,9 @@ async fn ask(
                     }
                     return Ok(outcome);
                 }
-                Some(FromServer::Goodbye(goodbye)) => return Err(OpenError::Goodbye(goodbye)),
+                Some(FromServer::Goodbye(goodbye)) => return Err(goodbye.into()),
                 Some(FromServer::Members(_)) => {}
-                Some(FromServer::Welcome(_) | FromServer::Watch(..) | FromServer::Progress(_)) => {
-                    return Err(OpenError::NoWelcome);
-                }
+                Some(_) => return Err(OpenError::NoWelcome),
                 None => connection.progress().await?,
             }
         }

@@ -8,7 +8,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_api::wire::Goodbye;
 use synod_engine::ClusterId;
 use synod_tls::Connector;
 use tokio::task::JoinSet;
@@ -170,12 +169,10 @@ impl Search {
     /// The id of another cluster that a server reported, if no server of the client's cluster
     /// answered.
     pub(crate) fn other_cluster(&self) -> Option<ClusterId> {
-        let of = |asked: &Asked| match asked.error.as_ref()? {
-            OpenError::OtherCluster(cluster)
-            | OpenError::Goodbye(Goodbye::OtherCluster { cluster }) => Some(*cluster),
-            _ => None,
-        };
-        self.servers.iter().find_map(of).filter(|_| self.outcome == Outcome::Nobody)
+        if self.outcome != Outcome::Nobody {
+            return None;
+        }
+        self.servers.iter().find_map(|asked| asked.error.as_ref()?.other_cluster())
     }
 
     /// The error of a server that rejected the credentials, if no server accepted them.

@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use synod_api::wire::{
-    FromServer, NodeReport, Outcome, ServiceReport, write_services, write_status,
-};
+use synod_api::wire::{NodeReport, Outcome, ServiceReport, write_services, write_status};
 use synod_consensus::{MAX_MEMBERS, Role};
 use synod_engine::NodeId;
 use synod_tls::Connector;
@@ -15,6 +13,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::connection::OpenError;
 use crate::operator::open;
 use crate::options::Options;
+use crate::wire::FromServer;
 
 /// Extra wait, after the last answer, for nodes that the leader cannot reach either. If the answers
 /// took longer than this, their duration is used instead.
@@ -176,10 +175,8 @@ async fn introduce(
                 Outcome::Services(answer) => services = Some(answer),
                 _ => return Err(OpenError::NoWelcome),
             },
-            Some(FromServer::Goodbye(goodbye)) => return Err(OpenError::Goodbye(goodbye)),
-            Some(FromServer::Welcome(_) | FromServer::Watch(..) | FromServer::Progress(_)) => {
-                return Err(OpenError::NoWelcome);
-            }
+            Some(FromServer::Goodbye(goodbye)) => return Err(goodbye.into()),
+            Some(_) => return Err(OpenError::NoWelcome),
             None => connection.progress().await?,
         }
         if has_members

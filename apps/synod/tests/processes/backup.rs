@@ -18,12 +18,13 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use synod_client::wire::{FromServer, HELLO};
 use synod_client::{Entry, KvClient, Options, WatchError, WatchOptions};
 use synod_cluster::{Local, LocalOptions, Program};
 use synod_engine::ClusterId;
 use synod_engines::EngineName;
 use synod_kv_core::message::{Command, Rejected, Response};
-use synod_kv_core::wire::{FromServer, Hello, Outcome, PROTOCOL, write_command};
+use synod_kv_core::wire::{Outcome, write_command};
 
 use crate::cluster::{Cluster, Ran, run, until};
 
@@ -204,7 +205,7 @@ fn apply(cluster: &Cluster, command: &Command) -> Response {
     let mut stream = TcpStream::connect(&cluster.clients[0]).unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let (mut request, mut input) = (Vec::new(), BytesMut::new());
-    Hello { protocol: PROTOCOL, cluster: None }.write(&mut request);
+    HELLO.write_frame(&mut request);
     write_command(1, command, &mut request);
     stream.write_all(&request).unwrap();
     loop {

@@ -6,7 +6,9 @@ use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 
 use bytes::BytesMut;
-use synod_kv_core::wire::{FromServer, Goodbye, Hello, PROTOCOL};
+use synod_client::wire::{FromServer, HELLO};
+use synod_kv_core::wire::Goodbye;
+use synod_net::hello::{Hello, Version};
 
 use crate::cluster::{Cluster, Ran, run, synod, until};
 
@@ -153,9 +155,17 @@ fn last_words(address: &str, bytes: &[u8]) -> Vec<FromServer> {
 async fn what_is_no_message_is_answered_with_a_goodbye() {
     let cluster = Cluster::start(1).await;
     let address = &cluster.clients[0];
-    let hello = |protocol, cluster| {
+    let hello = |hello: Hello| {
         let mut bytes = Vec::new();
-        Hello { protocol, cluster }.write(&mut bytes);
+        hello.write_frame(&mut bytes);
+        bytes
+    };
+    // Release 0.1.6 and its predecessors send no hello.
+    let greeting = |protocol: u16, cluster: Option<u64>| {
+        let mut bytes = Vec::new();
+        synod_codec::frame::write(1, 1, &mut bytes, |out| {
+            synod_codec::encode(&(protocol, cluster), out);
+        });
         bytes
     };
     let parts = |output: &[FromServer]| match output.last() {
@@ -164,20 +174,19 @@ async fn what_is_no_message_is_answered_with_a_goodbye() {
     };
     let ssh = last_words(address, b"SSH-2.0-OpenSSH\r\n");
     assert!(matches!(parts(&ssh), Goodbye::Malformed(_)));
-    let oversized = [hello(PROTOCOL, None), u32::MAX.to_le_bytes().to_vec()].concat();
+    let oversized = [hello(HELLO), u32::MAX.to_le_bytes().to_vec()].concat();
     let output = last_words(address, &oversized);
-    assert!(matches!(output[0], FromServer::Welcome(_)));
+    assert!(matches!(output[1], FromServer::Welcome(_)));
     assert!(matches!(parts(&output), Goodbye::Malformed(_)));
-    let mut flipped = hello(PROTOCOL, None);
+    let mut flipped = hello(HELLO);
     *flipped.last_mut().unwrap() ^= 1;
     assert!(matches!(parts(&last_words(address, &flipped)), Goodbye::Malformed(_)));
-    let other_cluster = Some(synod_engine::ClusterId(7));
-    let output = last_words(address, &hello(PROTOCOL, other_cluster));
+    let output = last_words(address, &greeting(6, Some(7)));
     assert!(matches!(parts(&output), Goodbye::OtherCluster { .. }));
-    let output = last_words(address, &hello(PROTOCOL + 1, None));
-    assert_eq!(parts(&output), Goodbye::Protocol { speaks: PROTOCOL });
-    let output = last_words(address, &hello(PROTOCOL - 1, None));
-    assert!(matches!(parts(&output), Goodbye::Malformed(why) if why.contains("too old")));
+    assert_eq!(parts(&last_words(address, &greeting(5, None))), Goodbye::Protocol { speaks: 6 });
+    let later = Version(HELLO.newest.0 + 1);
+    let output = last_words(address, &hello(Hello { oldest: later, newest: later }));
+    assert_eq!(output, [FromServer::Hello(HELLO)]);
     assert_eq!(
         cluster.synod_with_long_timeout(&["kv", "put", "k", "v"]).code,
         Some(0),

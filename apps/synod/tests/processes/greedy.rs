@@ -6,13 +6,14 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use synod_client::wire::{FromServer, HELLO};
 use synod_client::{KvClient, Reason, WriteError};
 use synod_kv_core::limits::{MAX_COMPARED_KEYS, MAX_LEASE_MS, MAX_SESSIONS, MAX_TXN_ACTIONS};
 use synod_kv_core::message::{
     Action, Command, Compare, Op, Query, Rejected, Relation, Response, Span, Target, Txn,
 };
 use synod_kv_core::mvcc;
-use synod_kv_core::wire::{FromServer, Hello, Outcome, PROTOCOL, write_command, write_query};
+use synod_kv_core::wire::{Outcome, write_command, write_query};
 use tokio::task::JoinSet;
 
 use crate::cache_clients::resp::Client as Redis;
@@ -28,7 +29,7 @@ fn answers(cluster: &Cluster, requests: &[u8], count: usize) -> Vec<Outcome> {
     stream.set_read_timeout(Some(CALL)).unwrap();
     let mut writer = stream.try_clone().unwrap();
     let mut hello = Vec::new();
-    Hello { protocol: PROTOCOL, cluster: None }.write(&mut hello);
+    HELLO.write_frame(&mut hello);
     let requests = [&hello[..], requests].concat();
     let writes = std::thread::spawn(move || writer.write_all(&requests));
     let (mut received, mut chunk) = (BytesMut::new(), vec![0; 1 << 20]);
@@ -36,7 +37,7 @@ fn answers(cluster: &Cluster, requests: &[u8], count: usize) -> Vec<Outcome> {
     while outcomes.len() < count {
         match FromServer::read(&mut received).unwrap() {
             Some(FromServer::Reply(reply)) => outcomes.push(reply.outcome),
-            Some(FromServer::Welcome(_) | FromServer::Members(_)) => {}
+            Some(FromServer::Hello(_) | FromServer::Welcome(_) | FromServer::Members(_)) => {}
             Some(other) => panic!("after {} answers: {other:?}", outcomes.len()),
             None => {
                 let read = stream.read(&mut chunk).unwrap();
@@ -215,7 +216,7 @@ async fn clients_that_never_read_share_one_bound() {
     let kv = cluster.kv(CALL).await;
     kv.put("large", vec![7; 1 << 20]).await.unwrap();
     let mut requests = Vec::new();
-    Hello { protocol: PROTOCOL, cluster: None }.write(&mut requests);
+    HELLO.write_frame(&mut requests);
     (0..16).for_each(|id| write_query(id, &Query::Get { key: "large".into() }, &mut requests));
 
     let mut deaf = Vec::new();

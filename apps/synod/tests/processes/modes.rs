@@ -6,10 +6,11 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
+use synod_client::wire::{FromServer, HELLO};
 use synod_consensus::Role;
 use synod_engines::EngineName;
 use synod_kv_core::message::{Command, Response};
-use synod_kv_core::wire::{FromServer, Hello, Outcome, PROTOCOL, Reply, write_command};
+use synod_kv_core::wire::{Outcome, Reply, write_command};
 
 use crate::cluster::{Cluster, until};
 use crate::crashes::{kill_leaders_of, suspend_the_leader};
@@ -52,14 +53,14 @@ async fn with_leases_of_multi_paxos_nothing_stale_is_read_while_leaders_are_kill
 fn opens_a_session(cluster: &Cluster, node: usize) -> Outcome {
     let mut stream = TcpStream::connect(&cluster.clients[node - 1]).unwrap();
     let mut asks = Vec::new();
-    Hello { protocol: PROTOCOL, cluster: None }.write(&mut asks);
+    HELLO.write_frame(&mut asks);
     write_command(1, &Command::Open { lease_ms: 10_000 }, &mut asks);
     stream.write_all(&asks).unwrap();
     let (mut received, mut chunk) = (BytesMut::new(), [0; 4096]);
     loop {
         match FromServer::read(&mut received).unwrap() {
-            Some(FromServer::Welcome(welcome)) => assert_eq!(welcome.protocol, PROTOCOL),
-            Some(FromServer::Members(_)) => {}
+            Some(FromServer::Hello(hello)) => assert_eq!(hello, HELLO),
+            Some(FromServer::Welcome(_) | FromServer::Members(_)) => {}
             Some(FromServer::Reply(Reply { outcome, .. })) => return outcome,
             Some(other) => panic!("nobody asked for {other:?}"),
             None => {

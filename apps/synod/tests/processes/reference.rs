@@ -63,11 +63,11 @@ fn read_sources(folder: &Path, sources: &mut String) {
 
 #[test]
 fn the_wire_reference_names_the_versions_of_both_protocols() {
-    use synod_kv_core::wire::PROTOCOL;
+    use synod_client::wire::HELLO;
     use synod_runtime::PeerVersion;
 
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../drivers/runtime/DESIGN.md");
     let page = fs::read_to_string(path).unwrap();
     assert!(page.contains(&format!("| peer protocol | {},", PeerVersion::NEWEST)));
-    assert!(page.contains(&format!("| client protocol | {PROTOCOL} |")));
+    assert!(page.contains(&format!("| client protocol | {}, and", HELLO.newest.0)));
 }

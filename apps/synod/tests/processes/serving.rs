@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use serde_json::Value;
+use synod_client::wire::{FromServer, HELLO};
 use synod_kv_core::message::{Query, Span};
-use synod_kv_core::wire::{Filter, FromServer, Hello, PROTOCOL, Watch, write_query, write_watch};
+use synod_kv_core::wire::{Filter, Watch, write_query, write_watch};
 
 use crate::cluster::{Cluster, TIMEOUT, until};
 
@@ -77,7 +78,7 @@ fn json_body(page: &str) -> Value {
 /// ones are evicted, but watchers stay.
 pub(crate) async fn take_places(address: &str, count: usize) -> Vec<TcpStream> {
     let mut asks = Vec::new();
-    Hello { protocol: PROTOCOL, cluster: None }.write(&mut asks);
+    HELLO.write_frame(&mut asks);
     write_watch(1, &watch_all(), &mut asks);
     let mut taken = Vec::new();
     for _ in 0..count {
@@ -127,7 +128,7 @@ async fn a_client_that_never_reads_its_answers_is_disconnected() {
     let mut greedy = TcpStream::connect(&cluster.clients[0]).unwrap();
     greedy.set_nonblocking(true).unwrap();
     let mut requests = Vec::new();
-    Hello { protocol: PROTOCOL, cluster: None }.write(&mut requests);
+    HELLO.write_frame(&mut requests);
     for id in 0..10_000 {
         write_query(id, &Query::Get { key: "large".into() }, &mut requests);
     }
@@ -151,7 +152,7 @@ async fn a_client_that_never_reads_its_answers_is_disconnected() {
 async fn a_client_that_asked_nothing_for_long_has_not_stalled() {
     let cluster = Cluster::start_with(1, "[limits]\nstall_timeout_ms = 500").await;
     let (mut hello, mut ask) = (Vec::new(), Vec::new());
-    Hello { protocol: PROTOCOL, cluster: None }.write(&mut hello);
+    HELLO.write_frame(&mut hello);
     write_watch(1, &watch_all(), &mut ask);
     let rested: Vec<_> = (0..10).map(|_| welcomed(&cluster.clients[0], &hello).unwrap()).collect();
     tokio::time::sleep(Duration::from_secs(1)).await;

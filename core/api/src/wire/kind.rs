@@ -1,20 +1,22 @@
-//! The kinds of frames.
+//! The kinds of frames. Release 0.1.6 also uses 1, 2, 13 and 18.
 
-pub(super) const HELLO: u8 = 1;
-pub(super) const WELCOME: u8 = 2;
-pub(super) const GOODBYE: u8 = 3;
-pub(super) const WRITE: u8 = 4;
-pub(super) const READ: u8 = 5;
-pub(super) const STATUS: u8 = 6;
-pub(super) const REPLY: u8 = 7;
-pub(super) const STALE: u8 = 8;
-pub(super) const WATCH: u8 = 9;
-pub(super) const CANCEL: u8 = 10;
-pub(super) const WATCH_MESSAGE: u8 = 11;
-pub(super) const PROGRESS: u8 = 12;
-pub(super) const OPERATE: u8 = 13;
-pub(super) const MEMBERS: u8 = 14;
-pub(super) const SERVICES: u8 = 15;
-pub(super) const ADMIN: u8 = 16;
-pub(super) const EVALUATE: u8 = 17;
-pub(super) const FOUNDING: u8 = 18;
+pub const GOODBYE: u8 = 3;
+pub const WRITE: u8 = 4;
+pub const READ: u8 = 5;
+pub const STATUS: u8 = 6;
+pub const REPLY: u8 = 7;
+pub const STALE: u8 = 8;
+pub const WATCH: u8 = 9;
+pub const CANCEL: u8 = 10;
+pub const WATCH_MESSAGE: u8 = 11;
+pub const PROGRESS: u8 = 12;
+pub const MEMBERS: u8 = 14;
+pub const SERVICES: u8 = 15;
+pub const EVALUATE: u8 = 17;
+
+// The payloads of these kinds carry names.
+pub const ADMIN: u8 = 16;
+pub const WELCOME: u8 = 19;
+pub const OPERATE: u8 = 20;
+/// The reply to `STATUS` or `SERVICES`.
+pub const REPORT: u8 = 21;

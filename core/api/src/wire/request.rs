@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use synod_codec::{encode, frame};
 
-use super::{Operation, kind};
+use super::kind;
 use crate::message::{Command, Query, Revision};
 use crate::mvcc::Read;
 
@@ -21,14 +21,6 @@ pub fn write_query(id: u64, query: &Query, out: &mut Vec<u8>) {
     frame::write(kind::READ, 0, out, |out| {
         out.extend_from_slice(&id.to_le_bytes());
         encode(query, out);
-    });
-}
-
-/// Appends a request to operate on the group to `out`.
-pub fn write_operation(id: u64, operation: &Operation, out: &mut Vec<u8>) {
-    frame::write(kind::OPERATE, 0, out, |out| {
-        out.extend_from_slice(&id.to_le_bytes());
-        encode(operation, out);
     });
 }
 

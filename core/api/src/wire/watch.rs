@@ -2,7 +2,7 @@
 //!
 //! A watch receives a start message, then every event of its keys, then possibly an end message.
 //! Events arrive once, in order, and in whole revisions. Watches of one connection may receive a
-//! revision at different times; [`Progress`](super::FromServer::Progress) reports a revision that
+//! revision at different times; a [progress message](write_progress) reports a revision that
 //! all have reached.
 
 use alloc::string::String;

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use synod_client::wire::{HELLO, write_goodbye};
 use synod_http::{ConnectionSlot, ConnectionSlots, Protocol};
 use synod_kv_core::wire::Goodbye;
 use synod_tls::{Credential, DENIED, Stream, send_and_close};
@@ -116,7 +117,8 @@ impl Accepting {
         {
             let why = "this port serves etcd's API only; synod's commands use the peer address";
             let mut goodbye = Vec::new();
-            Goodbye::Malformed(format!("{DENIED}: {why}")).write(&mut goodbye);
+            let denied = Goodbye::Denied { reason: format!("{DENIED}: {why}"), is_lasting: true };
+            write_goodbye(HELLO.oldest, denied, &mut goodbye);
             return Some(goodbye);
         }
 

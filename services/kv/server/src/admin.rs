@@ -5,6 +5,7 @@ use std::sync::Arc;
 use synod_consensus::Role;
 use synod_http::{Caller, HttpServer};
 use synod_lifecycle::{AdminReply, AdminRequest, ClusterCommand};
+use synod_net::named;
 use synod_rights::{CLUSTER, Kind, Names};
 use synod_runtime::{Handle, Outcome, PeerVersion};
 
@@ -17,13 +18,15 @@ use crate::watched::Watched;
 pub(crate) fn spawn(shared: &Shared, outbox: &Arc<Outbox>, caller: &Caller, request: &[u8]) {
     let (handle, services) = (shared.handle.clone(), shared.all_services().clone());
     let (outbox, caller) = (outbox.clone(), caller.clone());
-    let request = serde_json::from_slice(request);
+    let request = named::decode(request);
     synod_io::task::spawn_tolerant(async move {
         let reply = match request {
             Ok(request) => answer(&handle, &services, &caller, request).await,
             Err(error) => AdminReply::Refused(format!("unknown admin request: {error}")),
         };
-        outbox.answer_admin(&serde_json::to_vec(&reply).expect("replies are valid JSON"));
+        let mut encoded = Vec::new();
+        named::encode(&reply, &mut encoded);
+        outbox.answer_admin(&encoded);
     });
 }
 

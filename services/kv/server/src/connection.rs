@@ -5,9 +5,11 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_http::{Buffers, ConnectionSlot, Origin, send_and_close};
-use synod_kv_core::wire::founding::{self, Affiliation};
-use synod_kv_core::wire::{self, FromClient, Garbled, Goodbye, Hello, Limits, PROTOCOL, Welcome};
+use bytes::BytesMut;
+use synod_client::wire::{HELLO, Opening, write_goodbye, write_welcome};
+use synod_http::{Buffers, ConnectionSlot, Origin, Unidentified, send_and_close};
+use synod_kv_core::wire::{self, Affiliation, Garbled, Goodbye, Limits, Welcome};
+use synod_net::hello::Version;
 use synod_net::{Arrival, Port};
 use synod_tls::{Credential, DENIED, Refused, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -29,8 +31,8 @@ pub(crate) enum End {
     Gone,
     /// The server closes the connection with this reason.
     Part(Goodbye),
-    /// The server refuses the credentials with this reason.
-    Denied(String),
+    /// The client speaks none of the server's versions.
+    OtherVersion,
     /// The client does not read what it is sent.
     Stalled,
 }
@@ -41,7 +43,7 @@ pub(crate) async fn accept(shared: &Shared, socket: TcpStream) -> Option<Arrival
     // A client that sends nothing gets the goodbye without TLS.
     if timeout_at(deadline, socket.peek(&mut [0])).await.is_err() {
         shared.metrics.garbled.inc();
-        part(socket.into(), &late()).await;
+        part(socket.into(), HELLO.oldest, late()).await;
         return None;
     }
     timeout_at(deadline, shared.http.security().accept_at(Port::Client, socket)).await.ok()?
@@ -58,19 +60,18 @@ fn late() -> Goodbye {
 /// Serves one client until either side closes, or the idle connection is evicted for a new one.
 pub(crate) async fn run(shared: &Arc<Shared>, arrival: Arrival, place: &ConnectionSlot) {
     shared.http.security().count(&arrival);
+    let deadline = hello_deadline(shared);
     let mut stream = match arrival {
         Arrival::Accepted(stream) => stream,
-        Arrival::LacksTls(stream) => {
-            return part(stream, &denied(format!("{DENIED}: {}", Refused::PLAIN))).await;
-        }
+        Arrival::LacksTls(stream) => return deny_without_tls(stream, deadline).await,
     };
-    let hello = hello_deadline(shared);
     let buffers = shared.http.buffers_of("kv", &Origin::of(&stream));
+    let mut version = HELLO.oldest;
     let serve = async {
         let mut input = Input::new(&buffers);
-        let welcomed = timeout_at(hello, welcome(shared, &mut stream, &mut input)).await;
-        let permit = welcomed.map_err(|_| End::Part(late()))??;
-        converse(shared, &mut stream, &mut input, permit, place, &buffers).await
+        let welcomed = welcome(shared, &mut stream, &mut input, &mut version);
+        let permit = timeout_at(deadline, welcomed).await.map_err(|_| End::Part(late()))??;
+        converse(shared, &mut stream, &mut input, version, permit, place, &buffers).await
     };
     let (Ok(end) | Err(end)) = tokio::select! {
         end = serve => end,
@@ -82,39 +83,43 @@ pub(crate) async fn run(shared: &Arc<Shared>, arrival: Arrival, place: &Connecti
         End::Stalled => {
             shared.metrics.stalled.inc();
         }
-        End::Denied(why) => {
-            // The audit log has the denial.
-            shared.metrics.garbled.inc();
-            let goodbye = denied(why);
-            tracing::debug!(%goodbye, "closing a client's connection");
-            part(stream, &goodbye).await;
+        End::OtherVersion => {
+            // The client finds the mismatch in the same way, and reports it.
+            let mut hello = Vec::new();
+            HELLO.write_frame(&mut hello);
+            send_and_close(&mut stream, &hello).await;
         }
         End::Part(goodbye) => {
-            if matches!(goodbye, Goodbye::Malformed(_)) {
+            if matches!(goodbye, Goodbye::Malformed(_) | Goodbye::Denied { .. }) {
                 shared.metrics.garbled.inc();
-                // This text never varies, so the log folds its repeats.
-                if let Ok(from) = stream.socket().peer_addr() {
-                    tracing::warn!(
-                        address = %from.ip(),
-                        "a caller at the client port does not speak its protocol"
-                    );
-                }
                 tracing::debug!(%goodbye, "closing a client's connection");
             }
-            part(stream, &goodbye).await;
+            // The audit log has each denial. This text never varies, so the log folds its repeats.
+            if matches!(goodbye, Goodbye::Malformed(_))
+                && let Ok(from) = stream.socket().peer_addr()
+            {
+                tracing::warn!(
+                    address = %from.ip(),
+                    "a caller at the client port does not speak its protocol"
+                );
+            }
+            part(stream, version, goodbye).await;
         }
     }
 }
 
-/// The goodbye for a denied client. Only `Malformed` carries free text.
-fn denied(why: String) -> Goodbye {
-    Goodbye::Malformed(why)
+async fn deny_without_tls(mut stream: Stream, deadline: Instant) {
+    let opening = timeout_at(deadline, read_opening(&mut stream, &mut BytesMut::new())).await;
+    let hello = opening.ok().and_then(|opening| opening.ok()?.hello());
+    let version = HELLO.agree(hello).unwrap_or(HELLO.oldest);
+    let reason = format!("{DENIED}: {}", Refused::PLAIN);
+    part(stream, version, Goodbye::Denied { reason, is_lasting: true }).await;
 }
 
 /// Sends a goodbye.
-async fn part(mut stream: Stream, goodbye: &Goodbye) {
+async fn part(mut stream: Stream, version: Version, goodbye: Goodbye) {
     let mut words = Vec::new();
-    goodbye.write(&mut words);
+    write_goodbye(version, goodbye, &mut words);
     send_and_close(&mut stream, &words).await;
 }
 
@@ -131,46 +136,55 @@ async fn identify(shared: &Shared, stream: &mut Stream, input: &mut Input) -> Re
     }
     let security = shared.http.security();
     let caller = security.identify(&security.origin("kv", stream), authorization.as_deref()).await;
-    caller.map(Permit::new).map_err(|why| End::Denied(why.to_string()))
+    caller.map(Permit::new).map_err(|why| {
+        let is_lasting = !matches!(why, Unidentified::NotYet);
+        End::Part(Goodbye::Denied { reason: why.to_string(), is_lasting })
+    })
 }
 
-/// Performs the handshake. Returns the client's permissions.
-async fn welcome(shared: &Shared, stream: &mut Stream, input: &mut Input) -> Result<Permit, End> {
-    let permit = identify(shared, stream, input).await?;
-    let (Hello { protocol, cluster }, asks_founding) = loop {
-        match founding::read_hello(&mut input.bytes, MAX_REQUEST_BYTES)? {
-            Some((FromClient::Hello(hello), asks_founding)) => break (hello, asks_founding),
-            Some((FromClient::Request(_), _)) => {
-                let what = "a request came before the hello".into();
-                return Err(End::Part(Goodbye::Malformed(what)));
-            }
-            None if stream.read_buf(input.prepare(0)).await? == 0 => return Err(End::Gone),
-            None => {}
+async fn read_opening(stream: &mut Stream, input: &mut BytesMut) -> Result<Opening, End> {
+    loop {
+        if let Some(opening) = Opening::read(input)? {
+            return Ok(opening);
         }
+        if stream.read_buf(input).await? == 0 {
+            return Err(End::Gone);
+        }
+    }
+}
+
+/// Performs the handshake, and sets `version` as soon as it is known. Returns the client's permissions.
+async fn welcome(
+    shared: &Shared,
+    stream: &mut Stream,
+    input: &mut Input,
+    version: &mut Version,
+) -> Result<Permit, End> {
+    // A denial waits for the hello, so that it is sent in a version that the client reads.
+    let permit = identify(shared, stream, input).await;
+    let opening = match read_opening(stream, input.prepare(0)).await {
+        Ok(opening) => opening,
+        Err(end) => return permit.and(Err(end)),
     };
-    // An old client shows the text of this goodbye. `Goodbye::Protocol` would not name the remedy.
-    if protocol < PROTOCOL {
-        return Err(End::Part(Goodbye::Malformed(format!(
-            "this client is too old: it speaks version {protocol} of the protocol, not {PROTOCOL}; \
-             upgrade it to synod 0.1.5 or later"
-        ))));
+    *version = HELLO.agree(opening.hello()).map_err(|_| End::OtherVersion)?;
+    let permit = permit?;
+    if let Opening::WithoutHello(greeting) = opening {
+        greeting.check(shared.cluster).map_err(End::Part)?;
     }
-    if protocol > PROTOCOL {
-        return Err(End::Part(Goodbye::Protocol { speaks: PROTOCOL }));
-    }
-    if cluster.is_some_and(|cluster| cluster != shared.cluster) {
-        return Err(End::Part(Goodbye::OtherCluster { cluster: shared.cluster }));
-    }
+
     let limits = Limits {
         max_request_bytes: MAX_REQUEST_BYTES as u64,
         max_in_flight: shared.limits.max_in_flight,
     };
-    let (cluster, node, leader) = (shared.cluster, shared.node, shared.leader());
+    let welcome = Welcome {
+        cluster: shared.cluster,
+        affiliation: affiliation(shared),
+        node: shared.node,
+        leader: shared.leader(),
+        limits,
+    };
     let mut output = Vec::new();
-    if asks_founding {
-        affiliation(shared).write(&mut output);
-    }
-    Welcome { protocol, cluster, node, leader, limits }.write(&mut output);
+    write_welcome(*version, &welcome, &mut output);
     stream.write_all(&output).await?;
     Ok(permit)
 }
@@ -207,11 +221,12 @@ async fn converse(
     shared: &Shared,
     stream: &mut Stream,
     input: &mut Input,
+    version: Version,
     mut permit: Permit,
     place: &ConnectionSlot,
     buffers: &Buffers,
 ) -> Result<End, End> {
-    let outbox = Arc::new(shared.outbox(buffers.clone()).veiled(permit.veil.clone()));
+    let outbox = Arc::new(shared.outbox(buffers.clone()).for_client(version, permit.veil.clone()));
     let mut stopping = pin!(shared.stopping());
     let mut failed = pin!(shared.handle.health().failed());
     let stall_timeout = Duration::from_millis(shared.limits.stall_timeout_ms);

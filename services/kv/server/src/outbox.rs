@@ -5,11 +5,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::vec::Drain;
 
+use synod_client::wire::{HELLO, write_admin, write_reply};
 use synod_consensus::Refusal;
 use synod_http::{IdPermutation, ReadinessProbe};
 use synod_io::sync::lock;
 use synod_kv_core::message::{Answer as KvAnswer, Response, Revision};
 use synod_kv_core::wire::{self, Leader};
+use synod_net::hello::Version;
 use synod_runtime::{Answer, Outcome, Reply};
 use tokio::sync::{Notify, oneshot};
 
@@ -39,6 +41,7 @@ pub(crate) struct Outbox {
     addresses: Arc<Addresses>,
     /// The mapping that hides the real session ids from the client.
     veil: Option<IdPermutation>,
+    version: Version,
 }
 
 #[derive(Debug)]
@@ -84,12 +87,13 @@ impl Outbox {
             active_weight: AtomicU32::new(0),
             addresses,
             veil: None,
+            version: HELLO.newest,
         }
     }
 
-    /// Sets the mapping that hides session ids from the client.
-    pub(crate) fn veiled(self, veil: Option<IdPermutation>) -> Self {
-        Self { veil, ..self }
+    /// Sets the connection's version, and the mapping that hides session ids from its client.
+    pub(crate) fn for_client(self, version: Version, veil: Option<IdPermutation>) -> Self {
+        Self { veil, version, ..self }
     }
 
     /// Counts requests that are about to be made.
@@ -171,7 +175,7 @@ impl Outbox {
         waiting.in_flight -= 1;
         waiting.has_admin_request = false;
         waiting.overflowed |= waiting.bytes.len() > self.max_bytes;
-        wire::admin::write(payload, &mut waiting.bytes);
+        write_admin(payload, &mut waiting.bytes);
         self.wake.notify_one();
     }
 
@@ -191,7 +195,7 @@ impl Outbox {
         if waiting.bytes.len() > self.max_bytes {
             waiting.overflowed = true;
         } else {
-            reply.write(&mut waiting.bytes);
+            write_reply(self.version, &reply, &mut waiting.bytes);
             waiting.unread.charge(waiting.bytes.len());
             if waiting.bytes.len() >= self.max_unread_bytes {
                 self.is_full.store(true, Ordering::Relaxed);

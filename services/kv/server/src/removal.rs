@@ -1,7 +1,6 @@
 //! Refuses the removal of a member that holds last copies, unless the request accepts their loss.
 //!
-//! Every port sends changes of members to the leader's client port, so the rule is enforced here. A
-//! request accepts the loss by listing the removal twice.
+//! Every port sends changes of members to the leader's client port, so the rule is enforced here.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -78,17 +77,6 @@ pub(crate) fn spawn(
     });
 }
 
-/// The nodes that `changes` remove without accepting a loss.
-pub(crate) fn guarded(changes: &[Change]) -> Vec<NodeId> {
-    let mut counts = BTreeMap::<NodeId, usize>::new();
-    for change in changes {
-        if let Change::Remove(node) = change {
-            *counts.entry(*node).or_default() += 1;
-        }
-    }
-    counts.into_iter().filter(|(_, count)| *count == 1).map(|(node, _)| node).collect()
-}
-
 /// The leader's means to ask all services about a departure.
 struct Inquiry {
     services: HttpServer,
@@ -102,11 +90,11 @@ impl Inquiry {
         let members = &self.log.members;
         let holds_data = |node: &NodeId| members.contains(*node) && !members.is_arbiter(*node);
         let is_leaving = |node: &NodeId| changes.contains(&Change::Remove(*node));
-        let leaving =
-            members.iter().map(|member| member.node).filter(holds_data).filter(is_leaving).count();
+        let nodes = members.iter().map(|member| member.node);
+        let leaving = Vec::from_iter(nodes.filter(holds_data).filter(is_leaving));
 
         let mut verdict = Ok(());
-        for node @ NodeId(id) in guarded(changes).into_iter().filter(holds_data) {
+        for node @ NodeId(id) in leaving.iter().copied() {
             for (service, answer) in self.departures(node).await {
                 match answer {
                     Some(answer) if !answer.losses.is_empty() => {
@@ -117,7 +105,7 @@ impl Inquiry {
                         )));
                     }
                     // Each answer assumes that all other members stay.
-                    Some(answer) if leaving > 1 && answer.pending > 0 => {
+                    Some(answer) if leaving.len() > 1 && answer.pending > 0 => {
                         return Err(Objection::Loss(format!(
                             "node {id} is not drained in {service}: remove one member at a time"
                         )));

@@ -7,14 +7,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use synod_client::wire::FromClient;
 use synod_cluster::founding::FOUNDERS_PREFIX;
-use synod_consensus::Refusal;
+use synod_consensus::{Change, Refusal};
 use synod_kv_core::Demand;
 use synod_kv_core::limits::{MAX_COMMAND_BYTES, MAX_KEY_BYTES};
 use synod_kv_core::message::{Command, Op, Query};
-use synod_kv_core::wire::admin::{Message, read_from_client};
 use synod_kv_core::wire::{
-    self, Ended, FromClient, Goodbye, Outcome, Request, WatchMessage, write_watch_message,
+    self, Ended, Goodbye, Outcome, Request, WatchMessage, write_watch_message,
 };
 use synod_runtime::{Call, Operation};
 
@@ -129,13 +129,12 @@ fn next_request(
     input: &mut Input,
 ) -> Result<Option<Request>, Goodbye> {
     loop {
-        let message = read_from_client(&mut input.bytes, MAX_REQUEST_BYTES);
+        let message = FromClient::read(&mut input.bytes, MAX_REQUEST_BYTES);
         match message.map_err(|garbled| Goodbye::Malformed(garbled.to_string()))? {
-            Some(Message::KvClient(FromClient::Request(request))) => return Ok(Some(request)),
-            Some(Message::Admin(request)) if outbox.expect_admin() => {
+            Some(FromClient::Request(request)) => return Ok(Some(request)),
+            Some(FromClient::Admin(request)) if outbox.expect_admin() => {
                 admin::spawn(shared, outbox, &permit.caller, &request);
             }
-            Some(Message::KvClient(_)) => return Err(Goodbye::Malformed("a second hello".into())),
             Some(_) => return Err(Goodbye::Malformed("two admin requests at once".into())),
             None => return Ok(None),
         }
@@ -254,12 +253,14 @@ fn operate(
     operation: wire::Operation,
 ) -> Option<Call<Watched, ReplyTo>> {
     let operation = match operation {
-        wire::Operation::Change(changes) if !removal::guarded(&changes).is_empty() => {
+        wire::Operation::Change { changes, accepts_loss: false }
+            if changes.iter().any(|change| matches!(change, Change::Remove(_))) =>
+        {
             removal::spawn(shared, outbox, &permit.caller, id, changes);
             return None;
         }
-        wire::Operation::Change(changes) => Operation::Change(changes),
-        wire::Operation::Transfer(to) => Operation::Transfer(to),
+        wire::Operation::Change { changes, .. } => Operation::Change(changes),
+        wire::Operation::Transfer { to } => Operation::Transfer(to),
     };
     Some(Call::Operate { operation, reply: ReplyTo::client(outbox.clone(), id) })
 }

@@ -8,8 +8,8 @@ use std::rc::Rc;
 
 use bytes::BytesMut;
 use serde_json::from_str;
-use synod_kv_core::wire::admin::{self, Message};
-use synod_kv_core::wire::{self, FromServer, Hello, Outcome, PROTOCOL};
+use synod_client::wire::{FromServer, HELLO, write_admin, write_operation};
+use synod_kv_core::wire::{self, Outcome};
 use synod_tls::{Connector, Stream};
 use synod_zookeeper_core::jute::Writer;
 use synod_zookeeper_core::{Handshake, Op};
@@ -358,17 +358,17 @@ async fn native(connection: &mut Connection, request: &str) -> io::Result<Answer
     let (kind, json) = request.split_once(' ').unwrap_or((request, ""));
     let mut frames = Vec::new();
     let out = &mut frames;
-    Hello { protocol: PROTOCOL, cluster: None }.write(out);
+    HELLO.write_frame(out);
     match kind {
         "Write" => wire::write_command(1, &from_str(json)?, out),
         "Read" => wire::write_query(1, &from_str(json)?, out),
         "Stale" => wire::write_stale(1, &from_str(json)?, from_str("0")?, out),
         "Evaluate" => wire::write_read(1, &from_str(json)?, None, out),
-        "Operate" => wire::write_operation(1, &from_str(json)?, out),
+        "Operate" => write_operation(HELLO.newest, 1, &from_str(json)?, out),
         "Watch" => wire::write_watch(1, &from_str(json)?, out),
         "Services" => wire::write_services(1, out),
         "Status" => wire::write_status(1, out),
-        "Admin" => admin::write(json.as_bytes(), out),
+        "Admin" => write_admin(json.as_bytes(), out),
         "Cancel" => {
             // The cancellation of an unknown watch has no reply.
             wire::write_cancel(1, out);
@@ -380,7 +380,7 @@ async fn native(connection: &mut Connection, request: &str) -> io::Result<Answer
 
     let mut input = BytesMut::new();
     loop {
-        let Some(message) = admin::read_from_server(&mut input).unwrap() else {
+        let Some(message) = FromServer::read(&mut input).unwrap() else {
             if connection.read_buf(&mut input).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
@@ -390,8 +390,8 @@ async fn native(connection: &mut Connection, request: &str) -> io::Result<Answer
         let is_ok = !["BadRequest", "Refused", "Goodbye"].iter().any(|word| text.contains(word));
         let mut answer = Answer::new(is_ok, &text, false);
         match message {
-            Message::KvClient(FromServer::Welcome(_) | FromServer::Members(_)) => continue,
-            Message::KvClient(FromServer::Reply(reply)) => {
+            FromServer::Hello(_) | FromServer::Welcome(_) | FromServer::Members(_) => continue,
+            FromServer::Reply(reply) => {
                 if let Outcome::Refused { leader: Some(leader), .. } = reply.outcome {
                     answer.redirect = leader.address.filter(|_| text.contains("NotLeader"));
                 }

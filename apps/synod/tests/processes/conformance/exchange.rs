@@ -5,10 +5,10 @@ use std::fmt::{self, Debug};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
+use synod_client::wire::{FromServer, HELLO};
 use synod_fs_client::Chunk;
 use synod_fs_client::wire::{self as fs, Declined};
 use synod_fs_namespace::{Answer, Error as FsError, Response};
-use synod_kv_core::wire::{FromServer, Hello, PROTOCOL};
 use synod_kv_etcd::client::Client;
 use synod_kv_etcd::messages::{
     AuthenticateRequest, PutRequest, RangeRequest, RequestOp, Rpc, SnapshotRequest, TxnRequest,
@@ -246,7 +246,7 @@ impl Call {
                 if let Some(token) = token {
                     Credential::Token(token.into()).write(&mut login);
                 }
-                Hello { protocol: PROTOCOL, cluster: None }.write(&mut login);
+                HELLO.write_frame(&mut login);
                 let show =
                     |input: &mut BytesMut| Some(format!("{:?}", FromServer::read(input).unwrap()?));
                 self.raw(&login, &payloads::native(&self.request), show).await

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use futures_util::future::join_all;
-use synod_kv_core::wire::{Hello, PROTOCOL};
+use synod_client::wire::HELLO;
 use synod_kv_etcd::client::{Client, Receiver};
 use synod_kv_etcd::messages::{PutRequest, RangeRequest, RangeResponse};
 use synod_zookeeper_client::Request;
@@ -115,7 +115,7 @@ async fn incomplete_requests_of_every_protocol_share_one_bound() {
     let cluster = start("['kv', 'fs']").await;
     let length = 2_000_000_u32.to_le_bytes();
     let mut hello = Vec::new();
-    Hello { protocol: PROTOCOL, cluster: None }.write(&mut hello);
+    HELLO.write_frame(&mut hello);
     let files = b"GET /fs/connect HTTP/1.1\r\nconnection: upgrade\r\nupgrade: synod-fs/1\r\n\r\n";
     let put = b"PUT /kv/k HTTP/1.1\r\ncontent-length: 1000000\r\n\r\n";
     let protocols: [(&str, &[u8], &[u8]); 3] = [

@@ -1,11 +1,12 @@
 //! Sessions, files and chunks have numbers that are easily guessed. A user who names those of another gets nothing.
 
 use bytes::BytesMut;
+use synod_client::wire::{FromServer, HELLO};
 use synod_fs_client::wire::Request;
 use synod_fs_client::{Client, Error, Layout, NodeId, Path};
 use synod_fs_namespace::{Answer, Query};
 use synod_kv_core::message::{Command, Op, Rejected, Response, SessionId};
-use synod_kv_core::wire::{FromServer, Hello, Outcome, PROTOCOL, write_command};
+use synod_kv_core::wire::{Outcome, write_command};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{MINUTE, Secure};
@@ -16,7 +17,7 @@ use crate::fs::storage::StorageNode;
 async fn command(secure: &Secure, user: &str, command: &Command) -> Response {
     let mut stream = secure.user(user).connect(&secure.0.clients[0]).await.unwrap();
     let (mut output, mut input) = (Vec::new(), BytesMut::new());
-    Hello { protocol: PROTOCOL, cluster: None }.write(&mut output);
+    HELLO.write_frame(&mut output);
     write_command(1, command, &mut output);
     stream.write_all(&output).await.unwrap();
     loop {

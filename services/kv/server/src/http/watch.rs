@@ -13,11 +13,12 @@ use axum::response::{IntoResponse, Response};
 use bytes::BytesMut;
 use futures_util::stream::unfold;
 use serde_json::{Value, json};
+use synod_client::wire::FromServer;
 use synod_client::{Reads, WatchError};
 use synod_http::{Buffers, RequestContext};
 use synod_kv_core::limits::MAX_VALUE_BYTES;
 use synod_kv_core::message::{Event, Revision};
-use synod_kv_core::wire::{Ended, FromServer, Watch, WatchMessage};
+use synod_kv_core::wire::{Ended, Watch, WatchMessage};
 use synod_runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep_until};
@@ -143,10 +144,7 @@ impl Stream {
                     return Err(Refusal::new(code, WatchError::from(ended)));
                 }
                 FromServer::Progress(through) => self.progress(through),
-                FromServer::Welcome(_)
-                | FromServer::Reply(_)
-                | FromServer::Members(_)
-                | FromServer::Goodbye(_) => unreachable!("watches write only their own frames"),
+                _ => unreachable!("watches write only their own frames"),
             }
         }
         Ok(())

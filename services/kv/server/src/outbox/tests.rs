@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use bytes::BytesMut;
 use prometheus_client::metrics::gauge::Gauge;
+use synod_client::wire::FromServer;
 use synod_engine::NodeId;
 use synod_kv_core::message::{Entry, Query};
-use synod_kv_core::wire::{FromServer, Outcome as WireOutcome};
+use synod_kv_core::wire::Outcome as WireOutcome;
 
 use super::*;
 

@@ -7,13 +7,14 @@ use std::collections::BTreeMap;
 use bytes::BytesMut;
 use futures_util::FutureExt;
 use synod_check::watch::{self as check, Watched as Checked, check_history, check_watch};
+use synod_client::wire::FromServer;
 use synod_codec::encode;
 use synod_consensus::{Index, StateMachine};
 use synod_engine::Random;
 use synod_kv_core::Store;
 use synod_kv_core::limits::MIN_LEASE_MS;
 use synod_kv_core::message::{Action, Command, Op, SessionId, Txn};
-use synod_kv_core::wire::{Filter, FromServer};
+use synod_kv_core::wire::Filter;
 
 use super::*;
 

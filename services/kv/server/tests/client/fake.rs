@@ -16,13 +16,15 @@ use synod_kv_core::Store;
 use synod_kv_core::limits::MAX_COMMAND_BYTES;
 use synod_kv_core::message::{Command, Event, Response};
 use synod_kv_core::wire::{
-    Ask, Ended, FromClient, Goodbye, Hello, Leader, Limits, NodeReport, Outcome, PROTOCOL, Reply,
-    Request, Watch, WatchMessage, Welcome, write_members, write_watch_message,
+    Affiliation, Ask, Ended, Goodbye, Leader, Limits, NodeReport, Outcome, Reply, Request, Watch,
+    WatchMessage, Welcome, write_members, write_watch_message,
 };
+use synod_net::hello::Version;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
+use synod_client::wire::{FromClient, HELLO, Opening, write_goodbye, write_reply, write_welcome};
 use synod_client::{KvClient, Options};
 
 /// A server's reaction to the next write or read.
@@ -103,8 +105,8 @@ struct Script {
     no_session: Option<Refusal>,
     /// Number of watch events after which a connection breaks.
     max_events: Option<usize>,
-    /// The newest version that it speaks.
-    speaks: u16,
+    /// The version that it speaks.
+    version: Version,
     /// The advertised member addresses.
     members: Vec<String>,
     /// The advertised leader; the server itself if `None`.
@@ -138,7 +140,7 @@ impl Fake {
             lease_ms: None,
             no_session: None,
             max_events: None,
-            speaks: PROTOCOL,
+            version: HELLO.newest,
             members: Vec::new(),
             leader: None,
             is_led: true,
@@ -190,9 +192,9 @@ impl Fake {
         self.script.lock().unwrap().max_events = Some(events);
     }
 
-    /// Speaks no newer version than this.
-    pub(crate) fn speaks(&self, protocol: u16) {
-        self.script.lock().unwrap().speaks = protocol;
+    /// Speaks like a node of release 0.1.6.
+    pub(crate) fn sends_no_hello(&self) {
+        self.script.lock().unwrap().version = Version::WITHOUT_HELLO;
     }
 
     /// Sets the members advertised to new connections.
@@ -213,13 +215,17 @@ impl Fake {
     }
 
     /// Turns clients away from now on.
+    pub(crate) fn turns_away(&self, goodbye: Goodbye) {
+        self.script.lock().unwrap().goodbye = Some(goodbye);
+    }
+
     pub(crate) fn is_full(&self) {
-        self.script.lock().unwrap().goodbye = Some(Goodbye::TooManyConnections { max: 7 });
+        self.turns_away(Goodbye::TooManyConnections { max: 7 });
     }
 
     /// Denies access to new connections, with this text.
-    pub(crate) fn denies(&self, why: &str) {
-        self.script.lock().unwrap().goodbye = Some(Goodbye::Malformed(why.into()));
+    pub(crate) fn denies(&self, why: &str, is_lasting: bool) {
+        self.turns_away(Goodbye::Denied { reason: why.into(), is_lasting });
     }
 
     /// Sets whether new connections get no welcome.
@@ -246,11 +252,18 @@ impl Fake {
         let mut output = Vec::new();
         let mut watched = Vec::new();
         let mut sent_events = 0;
+        while Opening::read(&mut input).unwrap().is_none() {
+            let Ok(1..) = stream.read_buf(&mut input).await else { return };
+        }
         let cluster = self.script.lock().unwrap().cluster;
+        if !self.welcome(&mut output) {
+            stream.write_all(&output).await.ok();
+            return;
+        }
         while cluster == self.script.lock().unwrap().cluster {
             while let Ok(Some(message)) = FromClient::read(&mut input, MAX_COMMAND_BYTES) {
                 let goes_on = match message {
-                    FromClient::Hello(hello) => self.on_hello(hello, &mut output),
+                    FromClient::Admin(_) => false,
                     FromClient::Request(Request { id, ask: Ask::Watch(watch) }) => {
                         let seen = self.world.0.lock().unwrap().0.revision().max(watch.seen);
                         let next = watch.from.unwrap_or(seen + 1);
@@ -316,29 +329,23 @@ impl Fake {
         sent_events
     }
 
-    fn on_hello(&self, hello: Hello, output: &mut Vec<u8>) -> bool {
+    /// False when the connection is to be closed.
+    fn welcome(&self, output: &mut Vec<u8>) -> bool {
         let script = self.script.lock().unwrap();
-        if hello.cluster.is_some_and(|cluster| cluster != script.cluster) {
-            Goodbye::OtherCluster { cluster: script.cluster }.write(output);
-            return false;
-        }
         if script.is_mute {
             return true;
         }
         if let Some(goodbye) = &script.goodbye {
-            goodbye.write(output);
-            return false;
-        }
-        if hello.protocol > script.speaks {
-            Goodbye::Protocol { speaks: script.speaks }.write(output);
+            write_goodbye(script.version, goodbye.clone(), output);
             return false;
         }
         let limits = Limits { max_request_bytes: MAX_COMMAND_BYTES as u64, max_in_flight: 10_000 };
-        let (protocol, cluster, node) = (hello.protocol, script.cluster, self.node);
+        let (cluster, node) = (script.cluster, self.node);
         let me = || Leader { node, address: Some(self.address.clone()) };
         let is_led = script.is_led && !(script.acts.is_empty() && script.then == NO_LEADER);
         let leader = is_led.then(|| script.leader.clone().unwrap_or_else(me));
-        Welcome { protocol, cluster, node, leader, limits }.write(output);
+        let welcome = Welcome { cluster, affiliation: Affiliation::Unknown, node, leader, limits };
+        write_welcome(script.version, &welcome, output);
         write_members(&script.members, output);
         true
     }
@@ -393,7 +400,7 @@ impl Fake {
                 return true;
             }
         };
-        Reply { id, outcome }.write(output);
+        write_reply(self.script.lock().unwrap().version, &Reply { id, outcome }, output);
         true
     }
 

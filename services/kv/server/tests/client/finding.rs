@@ -86,7 +86,7 @@ async fn a_successor_that_was_slow_is_called_again_and_one_that_is_gone_is_not()
 #[tokio::test]
 async fn an_operator_reports_a_denial_by_all_servers_at_once() {
     let server = Fake::start(&World::default()).await;
-    server.denies("permission denied: TLS only");
+    server.denies("permission denied: TLS only", true);
     let operator = Operator::new([server.address.clone()], patient());
     let denial = NotOperated::NotDone("permission denied: TLS only; nothing was changed".into());
     assert_eq!(promptly(operator.led()).await.unwrap_err(), denial);

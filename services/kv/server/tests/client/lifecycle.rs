@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_kv_core::message::Command;
-use synod_kv_core::wire::PROTOCOL;
+use synod_kv_core::wire::Goodbye;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -58,7 +58,7 @@ async fn a_client_fails_over_to_members_that_it_learned() {
 #[tokio::test]
 async fn the_error_for_an_old_server_names_the_upgrade() {
     let server = Fake::start(&World::default()).await;
-    server.speaks(PROTOCOL - 1);
+    server.turns_away(Goodbye::Protocol { speaks: 5 });
     let error =
         KvClient::connect([server.address.clone()], Options::default()).await.err().unwrap();
     assert!(error.to_string().contains("upgrade to 0.1.5 first"), "{error}");

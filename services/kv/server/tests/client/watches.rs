@@ -187,12 +187,12 @@ async fn a_reconnecting_watch_ends_if_its_user_is_rejected_but_waits_for_a_start
     put(&kv, 1).await;
     let mut watcher = watch(&kv, 2).await;
     // Both connections are open. The next event breaks the one of the watch.
-    server.denies("permission denied for now: starting");
+    server.denies("permission denied for now: starting", false);
     put(&kv, 1).await;
     assert_eq!(revisions(&mut watcher, 1).await, [2]);
     assert!(tokio::time::timeout(Duration::from_millis(300), watcher.next()).await.is_err());
 
-    server.denies("permission denied: no such user");
+    server.denies("permission denied: no such user", true);
     let ended = tokio::time::timeout(Duration::from_secs(60), watcher.next()).await.unwrap();
     assert!(matches!(ended, Err(WatchError::Refused(why)) if why.contains("no such user")));
 }

@@ -61,7 +61,7 @@ pub(super) async fn lead(target: &Target, random: &mut Random) {
     let to = others[random.below(others.len() as u64) as usize];
     let what = format!("from node {} to node {}", leader.log.node.0, to.0);
     let _fault = target.timeline.fault(Kind::Lead, what);
-    let transfer = synod_client::Operation::Transfer(Some(to));
+    let transfer = synod_client::Operation::Transfer { to: Some(to) };
     // The transfer may be refused or fail.
     operate(&leader.contact.client_address, &transfer, &target.options).await.ok();
 }
