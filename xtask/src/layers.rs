@@ -89,8 +89,10 @@ const SERVICE_EXCEPTIONS: &[(&str, &[&str])] = &[("platform/service", &["example
 
 /// Shared I/O code, and the only crates of the workspace that it may depend on. Every impure crate
 /// may use it, except those dependencies.
-const PLUMBING: &[(&str, &[&str])] =
-    &[("platform/io", &["core/*"]), ("platform/net", &["drivers/tls", "platform/io"])];
+const PLUMBING: &[(&str, &[&str])] = &[
+    ("platform/io", &["core/*"]),
+    ("platform/net", &["core/codec", "drivers/tls", "platform/io"]),
+];
 
 /// A server reaches other services through their clients, and checks permissions.
 const SERVER: &[&str] = &[
