@@ -50,7 +50,8 @@ use crate::replicate::service::AnyService;
 use crate::replicate::snapshot::unreadable;
 
 /// A run that found a bug.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("seed {seed}: {reason}")]
 pub struct Failure {
     seed: u64,
     reason: String,
@@ -163,11 +164,3 @@ impl Failure {
         Self { seed, reason: reason.to_string() }
     }
 }
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "seed {}: {}", self.seed, self.reason)
-    }
-}
-
-impl std::error::Error for Failure {}

@@ -142,6 +142,7 @@ const PURE_THIRD_PARTY: &[&str] = &[
     "rand_core",
     "rand_pcg",
     "serde",
+    "thiserror",
     "xxhash-rust",
 ];
 

@@ -355,15 +355,19 @@ pub fn write_members(addresses: &[String], out: &mut Vec<u8>) {
 }
 
 /// An error for bytes that are not a valid message.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Garbled {
     /// Not a frame.
+    #[error("{0}")]
     Frame(FrameError),
     /// A frame of an unexpected kind, or of an impossible size for its kind.
+    #[error("an unexpected message of kind {0}")]
     Kind(u8),
     /// A frame whose payload does not match its kind.
+    #[error("{0}")]
     Content(Malformed),
     /// The same, for a payload that carries names.
+    #[error("{0}")]
     Named(String),
 }
 
@@ -378,19 +382,6 @@ impl From<Malformed> for Garbled {
         Self::Content(error)
     }
 }
-
-impl fmt::Display for Garbled {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Frame(error) => error.fmt(f),
-            Self::Kind(kind) => write!(f, "an unexpected message of kind {kind}"),
-            Self::Content(error) => error.fmt(f),
-            Self::Named(error) => f.write_str(error),
-        }
-    }
-}
-
-impl core::error::Error for Garbled {}
 
 impl fmt::Display for Goodbye {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -12,7 +12,6 @@
 //! `kind`. `group` identifies one of the groups that two nodes share (0 if there is only one).
 
 use alloc::vec::Vec;
-use core::fmt;
 
 use bytes::{Buf, Bytes, BytesMut};
 
@@ -122,9 +121,10 @@ pub fn exactly(bytes: &[u8]) -> Option<(u8, u32, &[u8])> {
 }
 
 /// A stream that is not, or no longer, made of frames.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FrameError {
     /// The length is impossible or beyond the bound.
+    #[error("the frame has {length} bytes, but at most {max_payload_bytes} are allowed")]
     Size {
         /// The length in the header, in bytes.
         length: usize,
@@ -132,29 +132,12 @@ pub enum FrameError {
         max_payload_bytes: usize,
     },
     /// The checksum does not match.
+    #[error("the frame's checksum does not match")]
     Checksum,
     /// Written in a format that this version does not know.
+    #[error("the frame has format {0}; this version reads format {FORMAT}")]
     Format(u8),
 }
-
-impl fmt::Display for FrameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Size { length, max_payload_bytes } => {
-                write!(
-                    f,
-                    "the frame has {length} bytes, but at most {max_payload_bytes} are allowed"
-                )
-            }
-            Self::Checksum => write!(f, "the frame's checksum does not match"),
-            Self::Format(format) => {
-                write!(f, "the frame has format {format}; this version reads format {FORMAT}")
-            }
-        }
-    }
-}
-
-impl core::error::Error for FrameError {}
 
 #[cfg(test)]
 mod tests {

@@ -2,7 +2,6 @@
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use core::fmt;
 
 use postcard::ser_flavors::Flavor;
 use serde::Serialize;
@@ -40,16 +39,9 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Malformed> {
 }
 
 /// Bytes that are not a value of the expected type.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("malformed bytes: {0}")]
 pub struct Malformed(pub(crate) String);
-
-impl fmt::Display for Malformed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "malformed bytes: {}", self.0)
-    }
-}
-
-impl core::error::Error for Malformed {}
 
 struct Appender<'a>(&'a mut Vec<u8>);
 

@@ -1,7 +1,6 @@
 //! The interface that a service implements to run on a replicated log.
 
 use alloc::string::String;
-use core::fmt;
 
 use bytes::Bytes;
 
@@ -159,13 +158,6 @@ impl StateMachine for () {
 }
 
 /// A snapshot is invalid: it is corrupt, or from another version.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("not a snapshot of this service: {0}")]
 pub struct RestoreError(pub String);
-
-impl fmt::Display for RestoreError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "not a snapshot of this service: {}", self.0)
-    }
-}
-
-impl core::error::Error for RestoreError {}

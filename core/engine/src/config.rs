@@ -1,10 +1,9 @@
 //! Configuration errors. An engine's settings are checked for consistency before the engine is
 //! created.
 
-use core::fmt;
-
 /// A setting that contradicts another.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{0}")]
 pub struct ConfigError(&'static str);
 
 impl ConfigError {
@@ -20,11 +19,3 @@ impl ConfigError {
         }
     }
 }
-
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.0)
-    }
-}
-
-impl core::error::Error for ConfigError {}

@@ -145,13 +145,6 @@ impl Display for NoRecord {
 }
 
 /// A record contradicts the records before it, because of corruption or a bug.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("records contradict each other: {0}")]
 pub struct Corrupt(pub String);
-
-impl Display for Corrupt {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        write!(f, "records contradict each other: {}", self.0)
-    }
-}
-
-impl core::error::Error for Corrupt {}

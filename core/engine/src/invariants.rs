@@ -2,7 +2,6 @@
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
-use core::fmt;
 
 use crate::{Effect, Engine, Instant, NodeId};
 
@@ -83,21 +82,14 @@ pub struct Stepped<'a, E: Engine> {
 }
 
 /// A broken invariant.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{invariant} is violated: {detail}")]
 pub struct Violation {
     /// The invariant's name in the protocol's guide.
     pub invariant: &'static str,
     /// The nodes and values involved.
     pub detail: String,
 }
-
-impl fmt::Display for Violation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} is violated: {}", self.invariant, self.detail)
-    }
-}
-
-impl core::error::Error for Violation {}
 
 /// Returns a violation of `invariant` unless `holds`. It is no part of the stable interface.
 #[doc(hidden)]

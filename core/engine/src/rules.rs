@@ -1,7 +1,5 @@
 //! Named safety rules, which tests and the lab can disable.
 
-use core::fmt;
-
 /// Enables every rule. Zero-sized, so the compiler removes the checks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Sound;
@@ -30,16 +28,9 @@ impl Without {
 }
 
 /// No rule has this name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("there is no rule called {0:?}")]
 pub struct UnknownRule<'a>(pub &'a str);
-
-impl fmt::Display for UnknownRule<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "there is no rule called {:?}", self.0)
-    }
-}
-
-impl core::error::Error for UnknownRule<'_> {}
 
 /// Declares the safety rules of a protocol as a trait that [`Sound`] and [`Without`] implement.
 /// Also declares `RULES`, the rules' names, and `MEANINGS`, their doc comments. Each rule holds by

@@ -1,7 +1,6 @@
 //! Leader duties that exchange inputs and outputs with the server on their node.
 
 use alloc::vec::Vec;
-use core::fmt;
 
 use synod_consensus::StateMachine;
 
@@ -56,13 +55,6 @@ pub trait InteractiveDuties<S: StateMachine>: Duties<S> {
 }
 
 /// An input was not delivered, because the run of the duties for which it was sent has ended.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("this node does not run the leader's duties; nothing was changed")]
 pub struct NotLeader;
-
-impl fmt::Display for NotLeader {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("this node does not run the leader's duties; nothing was changed")
-    }
-}
-
-impl core::error::Error for NotLeader {}

@@ -64,22 +64,14 @@ pub struct Followed {
 type Descriptions = Vec<(String, Vec<String>)>;
 
 /// A command that is not possible at its position in a history.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("command {} cannot happen there; what can: {}", .command + 1, .possible.join("; "))]
 pub struct Impossible {
     /// The command's index, from 0.
     pub command: usize,
     /// The commands that are possible there.
     pub possible: Vec<String>,
 }
-
-impl fmt::Display for Impossible {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let possible = self.possible.join("; ");
-        write!(f, "command {} cannot happen there; what can: {possible}", self.command + 1)
-    }
-}
-
-impl std::error::Error for Impossible {}
 
 impl<E: Explored, I: Folds<E>> Scope<E, I> {
     /// The commands for `moves`, and the failure that they lead to, if any.

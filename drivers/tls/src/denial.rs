@@ -3,18 +3,18 @@
 //! The protocols have no message for a denial: servers send a text with a fixed prefix.
 //! This module decodes that prefix, and all other code decides by [`Denial`].
 
-use std::fmt;
-
 /// The prefix of every error message about failed authentication or a missing permission.
 pub const DENIED: &str = "permission denied";
 
 /// A server's denial of access, with its explanation.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Denial {
     /// The credentials are wrong, or the user lacks a permission. A retry would be denied too.
+    #[error("{0}")]
     Rejected(String),
     /// The node has not loaded its users yet.
+    #[error("{0}")]
     ForNow(String),
 }
 
@@ -26,12 +26,3 @@ impl Denial {
         Some(if is_lasting { Self::Rejected(reason.into()) } else { Self::ForNow(reason.into()) })
     }
 }
-
-impl fmt::Display for Denial {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::Rejected(reason) | Self::ForNow(reason)) = self;
-        formatter.write_str(reason)
-    }
-}
-
-impl std::error::Error for Denial {}

@@ -14,7 +14,6 @@ mod settings;
 mod source;
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::sync::{Arc, Mutex};
 
@@ -61,7 +60,8 @@ struct Shared {
 }
 
 /// The refusal of a stranger. Its text names the ways on.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{DENIED}: {}", self.reason())]
 pub struct Stranger(pub Source);
 
 impl PlainAccess {
@@ -289,14 +289,6 @@ impl Stranger {
         )
     }
 }
-
-impl fmt::Display for Stranger {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{DENIED}: {}", self.reason())
-    }
-}
-
-impl std::error::Error for Stranger {}
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,5 @@
 //! A teacher's file of scenarios and exercises.
 
-use std::fmt;
-
 use synod_error::{ErrorMessage, bail, message};
 
 use crate::lab::Lab;
@@ -18,8 +16,9 @@ pub struct Course {
 }
 
 /// A mistake in a course's file.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
+#[error("line {line}: {message}")]
 pub struct CourseError {
     /// The line of the mistake, or the first line of its scenario, counted from 1.
     pub line: usize,
@@ -151,11 +150,3 @@ impl Course {
         }
     }
 }
-
-impl fmt::Display for CourseError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "line {}: {}", self.line, self.message)
-    }
-}
-
-impl std::error::Error for CourseError {}

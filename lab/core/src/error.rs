@@ -1,12 +1,11 @@
 //! The error of a command.
 
-use std::fmt;
-
 use synod_error::ErrorMessage;
 
 /// A command that was refused, or an expectation that does not hold.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
+#[error("{message}")]
 pub struct Error {
     /// The category.
     pub kind: ErrorKind,
@@ -52,11 +51,3 @@ impl From<&str> for Error {
         message.to_owned().into()
     }
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for Error {}

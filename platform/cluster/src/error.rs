@@ -3,7 +3,8 @@
 use std::fmt;
 
 /// An error whose message says whether anything changed, and what to do.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{what}")]
 pub struct Error {
     /// The cause.
     pub kind: Kind,
@@ -33,11 +34,3 @@ impl Error {
         Self { kind, what: what.to_string() }
     }
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.what)
-    }
-}
-
-impl std::error::Error for Error {}

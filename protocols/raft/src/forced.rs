@@ -62,24 +62,16 @@ impl<R: Rules> Raft<R> {
 }
 
 /// The reason why forced recovery is impossible on a node.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NothingToRecover {
     /// The node never belonged to a group.
+    #[error("this node never belonged to a group: there is nothing to recover")]
     NoGroup,
     /// The log does not list this incarnation as a member: the node was being added, or lost its
     /// data. It could never become leader.
+    #[error(
+        "the log of this node does not list its current incarnation as a member, so it could \
+         never lead"
+    )]
     NoMember,
 }
-
-impl core::fmt::Display for NothingToRecover {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.write_str(match self {
-            Self::NoGroup => "this node never belonged to a group: there is nothing to recover",
-            Self::NoMember => {
-                "the log of this node does not list its current incarnation as a member, so it could never lead"
-            }
-        })
-    }
-}
-
-impl core::error::Error for NothingToRecover {}

@@ -159,7 +159,8 @@ pub(crate) fn lines<T: DeserializeOwned>(
 }
 
 /// An error in reading or parsing a history.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("line {line} of the history: {why}")]
 pub struct ReadError {
     /// The line number, starting at 1.
     pub line: u64,
@@ -176,11 +177,3 @@ impl ReadError {
         Self::at(1, "the file has no operations; was anything recorded?")
     }
 }
-
-impl fmt::Display for ReadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "line {} of the history: {}", self.line, self.why)
-    }
-}
-
-impl std::error::Error for ReadError {}

@@ -19,7 +19,6 @@
 //! predecessors violates them. Only total order allows a process to skip messages.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::fmt;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -80,7 +79,8 @@ pub enum Rule {
 }
 
 /// A violation of a rule.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{rule:?} is broken: {detail}")]
 pub struct Broken {
     /// The violated rule.
     pub rule: Rule,
@@ -341,11 +341,3 @@ impl<'a> Group<'a> {
 fn integrity(detail: String) -> Broken {
     Broken { rule: Rule::Integrity, detail }
 }
-
-impl fmt::Display for Broken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} is broken: {}", self.rule, self.detail)
-    }
-}
-
-impl std::error::Error for Broken {}

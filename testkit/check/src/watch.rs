@@ -8,7 +8,6 @@
 //! received, in order.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use bytes::Bytes;
 
@@ -74,7 +73,8 @@ pub enum Rule {
 }
 
 /// A violation of a rule.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{rule:?} is broken by {detail}")]
 pub struct Broken {
     /// The violated rule.
     pub rule: Rule,
@@ -217,11 +217,3 @@ impl Rule {
         Broken { rule: self, detail: format!("{event:?}") }
     }
 }
-
-impl fmt::Display for Broken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} is broken by {}", self.rule, self.detail)
-    }
-}
-
-impl std::error::Error for Broken {}

@@ -1,6 +1,5 @@
 //! Merges many files into one trace and filters it.
 
-use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -34,7 +33,8 @@ pub struct Filter {
 }
 
 /// Files that cannot be read, or not together.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{0}")]
 pub struct Unreadable(String);
 
 /// Entries of many files, the earliest first.
@@ -208,14 +208,6 @@ impl Unreadable {
         Self::file(Path::new("a log"), error)
     }
 }
-
-impl fmt::Display for Unreadable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Unreadable {}
 
 #[cfg(test)]
 mod tests {

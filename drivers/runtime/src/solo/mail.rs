@@ -2,7 +2,6 @@
 //! messages of new peers.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard};
 
@@ -50,16 +49,9 @@ impl<E: Engine> Asked<E> {
 }
 
 /// Too many requests wait; nothing was changed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("too many requests wait; nothing was changed; try again")]
 pub struct Busy;
-
-impl fmt::Display for Busy {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("too many requests wait; nothing was changed; try again")
-    }
-}
-
-impl std::error::Error for Busy {}
 
 impl<E: Engine> Default for Waiting<E> {
     fn default() -> Self {

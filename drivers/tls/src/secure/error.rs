@@ -9,24 +9,39 @@ use super::explain;
 use crate::NODE;
 
 /// A failure to load or to issue certificates.
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, PartialEq, Debug, thiserror::Error)]
 pub(super) enum Error {
     /// The file cannot be read, for the system's reason.
+    #[error("cannot read {0}: {1}")]
     Read(PathBuf, ErrorMessage),
     /// The file cannot be written, for the system's reason.
+    #[error("cannot write {0}: {1}")]
     Write(PathBuf, ErrorMessage),
     /// The file's contents cannot be used.
+    #[error("{0}: {1}")]
     File(PathBuf, Defect),
     /// A program's own source of certificates has failed.
+    #[error("{0}")]
     Source(ErrorMessage),
+    #[error("the allowed TLS versions and cipher suites leave no cipher suite")]
     NoCipherSuite,
+    #[error("a node needs a certificate and a key")]
     NoOwnCertificate,
+    #[error("{0:?} is not a valid name: use 1 to 64 letters, digits and - _ . @")]
     BadName(String),
+    #[error("the name {0:?} is reserved")]
     ReservedName(String),
+    #[error("{0:?} is neither the name nor the address of a host; give it without a port")]
     BadHost(String),
+    #[error("no certificate has the name or the serial number {0:?}")]
     UnknownCertificate(String),
+    #[error(
+        "the authority's certificate has expired, so clients would refuse what it issues; replace \
+         the authority"
+    )]
     AuthorityExpired,
     /// The cryptography library has failed.
+    #[error("cannot create a certificate: {0}")]
     Signing(ErrorMessage),
 }
 
@@ -58,37 +73,6 @@ pub(super) enum Defect {
 impl Defect {
     pub(super) fn of(self, path: &Path) -> Error {
         Error::File(path.into(), self)
-    }
-}
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Read(path, why) => write!(f, "cannot read {}: {why}", path.display()),
-            Self::Write(path, why) => write!(f, "cannot write {}: {why}", path.display()),
-            Self::File(path, defect) => write!(f, "{}: {defect}", path.display()),
-            Self::Source(why) => why.fmt(f),
-            Self::NoCipherSuite => {
-                f.write_str("the allowed TLS versions and cipher suites leave no cipher suite")
-            }
-            Self::NoOwnCertificate => f.write_str("a node needs a certificate and a key"),
-            Self::BadName(name) => {
-                write!(f, "{name:?} is not a valid name: use 1 to 64 letters, digits and - _ . @")
-            }
-            Self::ReservedName(name) => write!(f, "the name {name:?} is reserved"),
-            Self::BadHost(host) => write!(
-                f,
-                "{host:?} is neither the name nor the address of a host; give it without a port"
-            ),
-            Self::UnknownCertificate(which) => {
-                write!(f, "no certificate has the name or the serial number {which:?}")
-            }
-            Self::AuthorityExpired => f.write_str(
-                "the authority's certificate has expired, so clients would refuse what it issues; \
-                 replace the authority",
-            ),
-            Self::Signing(why) => write!(f, "cannot create a certificate: {why}"),
-        }
     }
 }
 
@@ -127,8 +111,6 @@ impl fmt::Display for Defect {
         }
     }
 }
-
-impl std::error::Error for Error {}
 
 impl From<rcgen::Error> for Error {
     fn from(error: rcgen::Error) -> Self {

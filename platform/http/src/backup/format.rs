@@ -13,7 +13,6 @@
 //! frame refuse the file, so none of them takes a part of a file for the whole.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use bytes::{Buf, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -174,38 +173,24 @@ fn sum_up(hash: &mut Hash, group: u32, payload: &[u8]) {
 }
 
 /// A defect in the bytes of a backup.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Flaw {
     /// The magic is missing.
+    #[error("the file is not a synod backup (is it compressed or encrypted?)")]
     Foreign,
     /// The format has this unsupported version.
+    #[error(
+        "the backup has format {0}, and this version reads format {VERSION}: it is damaged, or a \
+         newer version wrote it"
+    )]
     Version(u32),
     /// The data from this offset on is damaged, for this reason.
+    #[error("the backup is damaged from byte {0} on: {1}")]
     Damaged(u64, String),
     /// The data ends early, after this many bytes.
+    #[error("the backup is cut short: its {0} bytes lack the end")]
     CutShort(u64),
 }
-
-impl fmt::Display for Flaw {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Foreign => {
-                write!(f, "the file is not a synod backup (is it compressed or encrypted?)")
-            }
-            Self::Version(found) => write!(
-                f,
-                "the backup has format {found}, and this version reads format {VERSION}: it is damaged, or a newer \
-                 version wrote it"
-            ),
-            Self::Damaged(at, why) => write!(f, "the backup is damaged from byte {at} on: {why}"),
-            Self::CutShort(size) => {
-                write!(f, "the backup is cut short: its {size} bytes lack the end")
-            }
-        }
-    }
-}
-
-impl std::error::Error for Flaw {}
 
 /// Reads a backup as its bytes come, and keeps one frame of it.
 #[derive(Default)]

@@ -1,18 +1,9 @@
 //! Numbers and strings in records and messages. A number is LEB128, and a string follows its length.
 
-use std::fmt;
-
 /// Bytes that are not what this version writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the bytes are damaged, incomplete, or from a later version")]
 pub struct Malformed;
-
-impl fmt::Display for Malformed {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("the bytes are damaged, incomplete, or from a later version")
-    }
-}
-
-impl std::error::Error for Malformed {}
 
 pub(crate) trait Writer {
     fn number(&mut self, number: u64) -> &mut Self;

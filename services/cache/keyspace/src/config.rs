@@ -102,14 +102,9 @@ impl FromStr for Policy {
 }
 
 /// A name that is not an eviction policy.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "`{0}` is not an eviction policy; use one of {names}",
+    names = Policy::ALL.map(Policy::name).join(", ")
+)]
 pub struct UnknownPolicy(String);
-
-impl fmt::Display for UnknownPolicy {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names = Policy::ALL.map(Policy::name).join(", ");
-        write!(formatter, "`{}` is not an eviction policy; use one of {names}", self.0)
-    }
-}
-
-impl std::error::Error for UnknownPolicy {}

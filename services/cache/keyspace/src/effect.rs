@@ -4,8 +4,6 @@
 //! items, the key, and the items. The key and each item start with their length. The number, the
 //! count and the lengths are LEB128.
 
-use std::fmt;
-
 use crate::entry::MAX_KEY_BYTES;
 use crate::slot::SLOTS;
 use crate::sorted::decode_score;
@@ -85,16 +83,9 @@ pub(crate) fn positions(item: &[u8]) -> impl Iterator<Item = usize> {
 
 /// Bytes that are not a sequence of whole effects. The effects before the fault were applied, so
 /// the copy must be loaded again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the replication stream contains a malformed effect")]
 pub struct MalformedEffects;
-
-impl fmt::Display for MalformedEffects {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("the replication stream contains a malformed effect")
-    }
-}
-
-impl std::error::Error for MalformedEffects {}
 
 /// An effect without its items.
 #[derive(Clone, Copy)]

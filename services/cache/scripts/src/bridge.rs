@@ -1,7 +1,5 @@
 //! `redis.call` and `redis.pcall`.
 
-use std::fmt;
-
 use mlua::{Lua, MultiValue, Value};
 use synod_cache_keyspace::command::{Command, Id};
 use synod_cache_keyspace::{Flags, OOM_ERROR, Protocol, Reply, key_slot};
@@ -40,16 +38,9 @@ pub trait Target {
 }
 
 /// The error reply of a command, on its way through Lua.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub(crate) struct CommandError(pub(crate) String);
-
-impl fmt::Display for CommandError {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for CommandError {}
 
 /// The state of the commands of one running script.
 pub(crate) struct Bridge<'a> {

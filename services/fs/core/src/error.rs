@@ -2,45 +2,59 @@
 
 use alloc::boxed::Box;
 use alloc::string::String;
-use core::fmt;
 
 use synod_fs_namespace::Error as Refusal;
 use synod_fs_namespace::inode::InodeError;
 
 /// The reason why a request failed. The request had no effect, except after
 /// [`Unknown`](Self::Unknown) and [`Partial`](Self::Partial).
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The master refused the request.
+    #[error("{0}")]
     Refused(Refusal),
     /// The user lacks a permission, or could not be authenticated.
+    #[error("{0}")]
     Denied(String),
     /// The cluster did not serve the request in time.
+    #[error("the file system is unavailable: {0}")]
     Unavailable(String),
     /// The request was sent, and no answer came in time.
+    #[error("{0}; it may or may not take effect")]
     Unknown(String),
     /// This many bytes of a write, or records of an append, took effect before the inner error.
+    #[error("{1}; an earlier part was written")]
     Partial(u64, Box<Error>),
     /// No holder has an intact copy of some of the bytes that follow this offset.
+    #[error("every copy is damaged or stale, at or after offset {0}")]
     Damaged(u64),
     /// The file no longer ends where `File::extender` found its end.
+    #[error("another client is appending to the file")]
     Conflict,
     /// A record exceeds this limit in bytes.
+    #[error("a record of this file has at most {0} bytes")]
     RecordTooLarge(usize),
     /// The offset lies beyond the last of 2³² chunks.
+    #[error("the offset is too large: a file has at most 2^32 chunks")]
     OffsetTooLarge,
     /// The file holds bytes that record append did not write.
+    #[error("the file is not made of records")]
     NoRecords,
     /// The path has the name [`SNAPSHOTS`](synod_fs_namespace::SNAPSHOTS) in it.
+    #[error("the name .snapshot is reserved for snapshots; listings and backups leave it out")]
     ReservedName,
     /// The file was deleted or replaced while it was open, and the written bytes went with it.
+    #[error("the file or its directory was deleted or replaced while it was being written")]
     Deleted,
     /// The file has become shorter than it was when it was opened.
+    #[error("the file was truncated while it was being read")]
     Truncated,
     /// The master refused an operation on an inode, for a reason that is no [`Refusal`].
+    #[error("{0}")]
     Inode(InodeError),
     /// Bytes of the file were overwritten while it was being read. Discard the bytes read so far.
+    #[error("the file was overwritten while it was being read; try again, or read a snapshot")]
     Overwritten,
 }
 
@@ -81,37 +95,3 @@ impl From<InodeError> for Error {
         }
     }
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Refused(refusal) => refusal.fmt(f),
-            Self::Denied(why) => f.write_str(why),
-            Self::Unavailable(why) => write!(f, "the file system is unavailable: {why}"),
-            Self::Unknown(why) => write!(f, "{why}; it may or may not take effect"),
-            Self::Partial(_, cause) => write!(f, "{cause}; an earlier part was written"),
-            Self::Damaged(offset) => {
-                write!(f, "every copy is damaged or stale, at or after offset {offset}")
-            }
-            Self::Conflict => f.write_str("another client is appending to the file"),
-            Self::RecordTooLarge(max) => write!(f, "a record of this file has at most {max} bytes"),
-            Self::OffsetTooLarge => {
-                f.write_str("the offset is too large: a file has at most 2^32 chunks")
-            }
-            Self::NoRecords => f.write_str("the file is not made of records"),
-            Self::ReservedName => f.write_str(
-                "the name .snapshot is reserved for snapshots; listings and backups leave it out",
-            ),
-            Self::Truncated => f.write_str("the file was truncated while it was being read"),
-            Self::Overwritten => f.write_str(
-                "the file was overwritten while it was being read; try again, or read a snapshot",
-            ),
-            Self::Inode(error) => error.fmt(f),
-            Self::Deleted => f.write_str(
-                "the file or its directory was deleted or replaced while it was being written",
-            ),
-        }
-    }
-}
-
-impl core::error::Error for Error {}

@@ -1,12 +1,12 @@
 //! Mounts the file system, runs the mount's background tasks, and unmounts it.
 
+use std::io;
 use std::mem::ManuallyDrop;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Path as LocalPath, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fmt, io};
 
 use fuser::{Config, MountOption, SessionACL};
 use nix::mount::{MntFlags, umount2};
@@ -73,25 +73,16 @@ impl Default for Options {
 }
 
 /// The reason why nothing was mounted.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum MountError {
     /// The cluster is unreachable, or refused.
+    #[error("{0}")]
     Cluster(Error),
     /// This machine refused.
+    #[error("{0}")]
     Local(io::Error),
 }
-
-impl fmt::Display for MountError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Cluster(error) => error.fmt(f),
-            Self::Local(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for MountError {}
 
 /// A mounted file system. The tokio runtime that mounted it must keep running.
 pub struct Mounted {

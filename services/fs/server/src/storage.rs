@@ -20,7 +20,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fmt, fs, io, thread};
+use std::{fs, io, thread};
 
 use rustix::fs::Access;
 use synod_engine::ClusterId;
@@ -68,30 +68,22 @@ pub struct StorageOptions {
 }
 
 /// The reason why a storage node cannot start or go on.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StorageError {
     /// The options are invalid. Nothing was changed.
+    #[error("{0}; nothing was changed")]
     Options(String),
     /// An address cannot be used. Nothing was changed.
+    #[error("{0}; nothing was changed")]
     Address(String),
     /// No disk can be used, for these reasons.
+    #[error("no disk can be used: {}", .0.join("\n"))]
     Disks(Vec<String>),
     /// The system has refused a thread.
+    #[error("cannot start: {0}")]
     System(io::Error),
 }
-
-impl fmt::Display for StorageError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Options(why) | Self::Address(why) => write!(f, "{why}; nothing was changed"),
-            Self::Disks(reasons) => write!(f, "no disk can be used: {}", reasons.join("\n")),
-            Self::System(error) => write!(f, "cannot start: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for StorageError {}
 
 impl StorageOptions {
     /// Checks the options without looking at the network or at the contents of a disk.

@@ -28,8 +28,6 @@
 //!   end
 //! ```
 
-use std::fmt;
-
 use bytes::Bytes;
 use synod_api::message::{Action, Compare, Relation, Span, Target, Txn};
 use synod_error::{ErrorMessage, bail, message};
@@ -82,18 +80,11 @@ enum Section {
 }
 
 /// A syntax error in a transaction, with its line number.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("line {line}: {what}")]
 pub(crate) struct Mistake {
     line: usize,
     what: ErrorMessage,
-}
-
-impl std::error::Error for Mistake {}
-
-impl fmt::Display for Mistake {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "line {}: {}", self.line, self.what)
-    }
 }
 
 /// A word of a line.

@@ -39,15 +39,19 @@ mod users;
 mod wal;
 
 /// The reason why etcd's files cannot be read. Each variant names the file.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The operating system reported an error.
+    #[error("cannot read {0}: {1}")]
     Io(PathBuf, io::Error),
     /// A running etcd has locked the file.
+    #[error("{0} is in use; stop etcd first")]
     InUse(PathBuf),
     /// The file is damaged or cut short.
+    #[error("{0} is damaged: {1}")]
     Damaged(PathBuf, String),
     /// The file is intact, but holds something that synod cannot keep.
+    #[error("{0}: {1}")]
     Unsupported(PathBuf, String),
 }
 
@@ -64,19 +68,6 @@ impl Error {
         Self::Unsupported(path.to_owned(), why.to_string())
     }
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Io(path, error) => write!(f, "cannot read {}: {error}", path.display()),
-            Self::InUse(path) => write!(f, "{} is in use; stop etcd first", path.display()),
-            Self::Damaged(path, why) => write!(f, "{} is damaged: {why}", path.display()),
-            Self::Unsupported(path, why) => write!(f, "{}: {why}", path.display()),
-        }
-    }
-}
-
-impl std::error::Error for Error {}
 
 /// The keys, leases and users of an etcd.
 pub struct Contents {

@@ -2,7 +2,6 @@
 //! to the letter.
 
 use std::borrow::Cow;
-use std::fmt;
 
 /// A gRPC status code other than `OK`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -52,7 +51,8 @@ impl Code {
 }
 
 /// The error of a call.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("rpc error: code = {code:?} desc = {message}")]
 pub struct Status {
     /// The gRPC code.
     pub code: Code,
@@ -76,14 +76,6 @@ impl Status {
         Self { code, message: Cow::Borrowed(message) }
     }
 }
-
-impl fmt::Display for Status {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "rpc error: code = {:?} desc = {}", self.code, self.message)
-    }
-}
-
-impl std::error::Error for Status {}
 
 macro_rules! errors {
     ($($name:ident: $code:ident $message:literal,)*) => {

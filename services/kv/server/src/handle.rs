@@ -3,7 +3,6 @@
 //! It works on any node. Followers pass writes to the leader over the log's own connections, which
 //! needs the log setting `forward_proposals`. The handle checks no permissions.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -49,16 +48,20 @@ pub enum Consistency {
 }
 
 /// The reason why a call failed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CallError {
     /// The store refused the request. Nothing changed.
+    #[error("{0}")]
     Store(mvcc::Error),
     /// The log refused the request. Nothing changed. A missing leader or a full queue is reported
     /// only after seven seconds of retries.
+    #[error("{0}")]
     Refused(Refusal),
     /// The leader was lost. The write may or may not take effect.
+    #[error("the leader was lost, and the outcome is unknown")]
     Unknown,
     /// No outcome arrived within seven seconds. A write may or may not take effect.
+    #[error("the request timed out, and the outcome is unknown")]
     TimedOut,
 }
 
@@ -275,16 +278,3 @@ impl From<mvcc::Error> for CallError {
         Self::Store(error)
     }
 }
-
-impl fmt::Display for CallError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Store(error) => error.fmt(f),
-            Self::Refused(refusal) => refusal.fmt(f),
-            Self::Unknown => write!(f, "the leader was lost, and the outcome is unknown"),
-            Self::TimedOut => write!(f, "the request timed out, and the outcome is unknown"),
-        }
-    }
-}
-
-impl std::error::Error for CallError {}

@@ -31,12 +31,14 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVALS: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(250)];
 
 /// The reason why a call to a cluster failed.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClusterError {
     /// The job is invalid, has failed or was cancelled.
+    #[error("{0}")]
     Job(JobError),
     /// The cluster refused a request or did not answer.
+    #[error("{0}")]
     Request(RequestError),
 }
 
@@ -293,14 +295,3 @@ impl From<io::Error> for ClusterError {
         Self::Job(JobError::new(Kind::System, error.to_string()))
     }
 }
-
-impl fmt::Display for ClusterError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Job(error) => error.fmt(f),
-            Self::Request(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for ClusterError {}

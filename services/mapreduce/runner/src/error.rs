@@ -3,7 +3,8 @@
 use std::fmt;
 
 /// A job that has no result. Its output folder was not made.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{what}")]
 pub struct JobError {
     /// The kind of failure.
     pub kind: Kind,
@@ -42,11 +43,3 @@ impl JobError {
         move |error| Self::new(Kind::System, format!("cannot {doing}: {error}"))
     }
 }
-
-impl fmt::Display for JobError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.what)
-    }
-}
-
-impl std::error::Error for JobError {}

@@ -3,7 +3,6 @@
 //! The protocol version is sent before the request, so that a node of another version can report
 //! the mismatch.
 
-use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -137,16 +136,9 @@ impl Conversation {
 }
 
 /// No node could be reached. Holds the error for each node.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("no node can be reached ({})", .0.join("; "))]
 pub struct Unreachable(Vec<String>);
-
-impl fmt::Display for Unreachable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "no node can be reached ({})", self.0.join("; "))
-    }
-}
-
-impl std::error::Error for Unreachable {}
 
 /// Sends a request to the first of `nodes` that can be reached.
 ///

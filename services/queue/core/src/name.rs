@@ -16,8 +16,12 @@ const MAX_NAME_BYTES: usize = 64;
 pub struct Name(Arc<str>);
 
 /// A text that is not a [`Name`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
+#[error(
+    "a queue's name has up to {MAX_NAME_BYTES} ASCII letters, digits, '.', '_' and '-', and \
+     begins with a letter or a digit"
+)]
 pub struct InvalidName;
 
 impl Name {
@@ -64,15 +68,3 @@ impl fmt::Display for Name {
         f.write_str(self.as_str())
     }
 }
-
-impl fmt::Display for InvalidName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "a queue's name has up to {MAX_NAME_BYTES} ASCII letters, digits, '.', '_' and '-', \
-             and begins with a letter or a digit"
-        )
-    }
-}
-
-impl core::error::Error for InvalidName {}

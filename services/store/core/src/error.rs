@@ -11,13 +11,16 @@ use crate::config::MAX_ROW_BYTES;
 const DISK_LOW: &str = "has a disk that is nearly full";
 
 /// The reason why a call failed.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum Error {
     /// The call is invalid and would fail again. Nothing was changed.
+    #[error("{0}; nothing was changed")]
     Invalid(String),
     /// The call may succeed later or at another node. Nothing was changed.
+    #[error("{0}; nothing was changed")]
     Unavailable(String),
     /// The write may be on fewer than W nodes, from where it spreads.
+    #[error("{0}; the write may or may not take effect")]
     Unknown(String),
 }
 
@@ -52,17 +55,6 @@ impl Error {
         matches!(self, Self::Unavailable(why) | Self::Unknown(why) if why.contains(DISK_LOW))
     }
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Invalid(why) | Self::Unavailable(why) => write!(f, "{why}; nothing was changed"),
-            Self::Unknown(why) => write!(f, "{why}; the write may or may not take effect"),
-        }
-    }
-}
-
-impl core::error::Error for Error {}
 
 /// Formats a phrase to follow the node's name, such as "is down".
 impl fmt::Display for Refusal {

@@ -62,27 +62,18 @@ pub struct Answer {
 }
 
 /// The reason why a request has no answer.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Unanswered {
     /// No server was reached, for this reason. The request was not sent.
+    #[error("no server accepts a session: {0}")]
     NotSent(String),
     /// The connection was lost. The request may have taken effect.
+    #[error("{}", Error::ConnectionLoss)]
     Lost,
     /// The session has expired, or its login has failed. The request was not sent.
+    #[error("{0}")]
     Ended(Error),
 }
-
-impl std::fmt::Display for Unanswered {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::NotSent(why) => write!(f, "no server accepts a session: {why}"),
-            Self::Lost => Error::ConnectionLoss.fmt(f),
-            Self::Ended(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for Unanswered {}
 
 /// A session. Dropping it closes the connection, and leaves the session to expire.
 #[derive(Debug)]

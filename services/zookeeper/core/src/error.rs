@@ -1,14 +1,12 @@
 //! ZooKeeper's error codes.
 
-use core::fmt;
-
 macro_rules! errors {
     ($($name:ident = $code:literal, $text:literal;)+) => {
         /// The reason why a request failed, as ZooKeeper numbers it.
-        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
         #[non_exhaustive]
         pub enum Error {
-            $(#[doc = $text] $name = $code,)+
+            $(#[doc = $text] #[error($text)] $name = $code,)+
         }
 
         impl Error {
@@ -19,12 +17,6 @@ macro_rules! errors {
                     $($code => Self::$name,)+
                     _ => Self::System,
                 }
-            }
-        }
-
-        impl fmt::Display for Error {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(match self { $(Self::$name => $text,)+ })
             }
         }
     };
@@ -53,5 +45,3 @@ errors! {
     AuthRequired = -124, "permission denied: the server requires a login";
     QuotaExceeded = -125, "the path's quota or the server's memory or disk is exhausted";
 }
-
-impl core::error::Error for Error {}

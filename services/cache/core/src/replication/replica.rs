@@ -1,7 +1,5 @@
 //! The replica's side: which primary it accepts, and how far its data reaches.
 
-use core::fmt;
-
 use synod_engine::Sound;
 
 use super::backlog::Backlog;
@@ -22,27 +20,18 @@ pub struct Replica<R = Sound> {
 }
 
 /// The reason why a replica rejects a message. Its state has not changed; close the link.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum Refused {
     /// The sender's epoch is not the current one.
+    #[error("the primary's epoch is not the current one")]
     OtherEpoch,
     /// The sender has the current epoch, but has restarted and lost that epoch's data.
+    #[error("the primary has restarted without its data")]
     Restarted,
     /// The message does not continue at the replica's position.
+    #[error("the stream does not continue at the replica's offset")]
     Gap,
 }
-
-impl fmt::Display for Refused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::OtherEpoch => "the primary's epoch is not the current one",
-            Self::Restarted => "the primary has restarted without its data",
-            Self::Gap => "the stream does not continue at the replica's offset",
-        })
-    }
-}
-
-impl core::error::Error for Refused {}
 
 impl<R: Rules> Replica<R> {
     /// A copy without data.

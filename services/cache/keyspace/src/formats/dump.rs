@@ -17,8 +17,6 @@ mod read;
 mod stream;
 mod write;
 
-use std::fmt;
-
 use crc::{CRC_64_REDIS, Crc, Table};
 
 /// The RDB version of Redis 7.2 and Valkey 8. Later servers of both projects accept it.
@@ -132,39 +130,28 @@ pub struct Pending {
 }
 
 /// The reason why a payload was refused. `Display` gives the whole error reply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The version is unknown, or the checksum does not match.
+    #[error("ERR DUMP payload version or checksum are wrong")]
     VersionOrChecksum,
     /// The value is malformed.
+    #[error("ERR Bad data format")]
     BadFormat,
     /// The decoded value would exceed the caller's limit.
+    #[error("ERR The value in the DUMP payload is too large")]
     TooLarge,
     /// The value belongs to a Redis module.
+    #[error("ERR Bad data format: values of modules are not supported")]
     Module,
     /// The value is a hash whose fields expire.
+    #[error("ERR Bad data format: hashes with field expiry are not supported")]
     FieldExpiry,
     /// The payload has this unknown type byte.
+    #[error("ERR Bad data format: RDB type {0} is not supported")]
     UnknownType(u8),
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(match self {
-            Self::VersionOrChecksum => "ERR DUMP payload version or checksum are wrong",
-            Self::BadFormat => "ERR Bad data format",
-            Self::TooLarge => "ERR The value in the DUMP payload is too large",
-            Self::Module => "ERR Bad data format: values of modules are not supported",
-            Self::FieldExpiry => "ERR Bad data format: hashes with field expiry are not supported",
-            Self::UnknownType(kind) => {
-                return write!(formatter, "ERR Bad data format: RDB type {kind} is not supported");
-            }
-        })
-    }
-}
-
-impl std::error::Error for Error {}
 
 /// The payload for `value`. Redis 7.2 and later and Valkey accept it in `RESTORE`.
 #[must_use]

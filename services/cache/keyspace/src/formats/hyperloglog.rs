@@ -14,7 +14,6 @@
 //! sketches" (2017), algorithm 6.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 const INDEX_BITS: u32 = 14;
 const REGISTERS: usize = 1 << INDEX_BITS;
@@ -36,25 +35,16 @@ const MAX_SPARSE_BYTES: usize = 3000;
 const MAX_SPARSE_VALUE: u8 = 32;
 
 /// The reason why a string was refused. `Display` gives the whole error reply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The header or the length is not that of a HyperLogLog.
+    #[error("WRONGTYPE Key is not a valid HyperLogLog string value.")]
     WrongType,
     /// The runs of a sparse string do not cover exactly all registers.
+    #[error("INVALIDOBJ Corrupted HLL object detected")]
     Corrupted,
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(match self {
-            Self::WrongType => "WRONGTYPE Key is not a valid HyperLogLog string value.",
-            Self::Corrupted => "INVALIDOBJ Corrupted HLL object detected",
-        })
-    }
-}
-
-impl std::error::Error for Error {}
 
 /// The change that [`add`] makes to a string.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -15,7 +15,6 @@
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::fmt;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -97,30 +96,21 @@ impl Space {
 }
 
 /// A disk failure. The replica must be reopened afterwards.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Fault {
     /// There is no room.
+    #[error("the disk is full")]
     Full,
     /// The disk failed, or its contents are damaged or belong to another node.
+    #[error("{0}")]
     Broken(String),
     /// The store went on without this disk, which may have the only copies of rows. They are kept.
+    #[error(
+        "this volume has returned after it was declared lost; it may have the only copies of \
+         rows, but also keys that were deleted since"
+    )]
     Returned,
 }
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Full => f.write_str("the disk is full"),
-            Self::Broken(why) => f.write_str(why),
-            Self::Returned => f.write_str(
-                "this volume has returned after it was declared lost; it may have the only copies \
-                 of rows, but also keys that were deleted since",
-            ),
-        }
-    }
-}
-
-impl core::error::Error for Fault {}
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Fault> {
     synod_codec::decode(bytes).map_err(|why| Fault::Broken(format!("a row is damaged: {why}")))
