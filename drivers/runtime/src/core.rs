@@ -43,6 +43,7 @@ use tokio::sync::Notify;
 use tokio::time::{Sleep, sleep_until, timeout};
 
 use crate::api::groups::GroupSlot;
+use crate::clock::Clock;
 use crate::compare::Comparisons;
 use crate::core::effects::Shared;
 use crate::core::followers::Followers;
@@ -116,24 +117,6 @@ pub(crate) struct PendingSync {
     in_group: Position,
     /// The position among the records of all groups that the disk must reach.
     in_journal: Position,
-}
-
-/// The node's monotonic clock, unaffected by wall-clock jumps.
-#[derive(Clone, Copy)]
-pub(crate) struct Clock(std::time::Instant);
-
-impl Clock {
-    pub(crate) fn start() -> Self {
-        Self(std::time::Instant::now())
-    }
-
-    pub(crate) fn now(self) -> Instant {
-        Instant::START + self.0.elapsed()
-    }
-
-    pub(crate) fn at(self, instant: Instant) -> tokio::time::Instant {
-        tokio::time::Instant::from_std(self.0 + instant.since(Instant::START))
-    }
 }
 
 impl Core {

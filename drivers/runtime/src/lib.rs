@@ -38,6 +38,7 @@
 mod api;
 mod apply;
 mod blobs;
+mod clock;
 mod compare;
 mod core;
 mod founding;
@@ -50,6 +51,7 @@ pub mod solo;
 mod startup;
 mod storage;
 mod transport;
+pub mod udp;
 
 pub use api::bounds::{HostedDuties, HostedEngine, HostedLog, HostedState, HostedWorker};
 pub use api::config::{Limits, NodeConfig};
@@ -65,6 +67,7 @@ pub use api::node::{AnyNode, Node, StopReason, start, start_at, start_groups, st
 pub use api::reply::{Oneshot, Reply};
 pub use api::start_error::StartError;
 pub use blobs::file::read_snapshot;
+pub use clock::Clock;
 pub use compare::CompareSchedule;
 pub use compare::board::Comparison;
 pub use compare::kept::kept_snapshot;

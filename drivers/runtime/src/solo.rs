@@ -40,7 +40,6 @@ mod lookups;
 pub(crate) mod mail;
 mod node;
 mod peers;
-mod sockets;
 mod user;
 
 pub use config::{Config, Limits};

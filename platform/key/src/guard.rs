@@ -121,8 +121,8 @@ impl Guard {
     }
 
     /// Whether datagrams from `source` may be [opened](Self::open). Without a key, those of a
-    /// stranger may not: the guard logs that, and notifies the sender. `own` is the receiver's
-    /// unicast address, and `datagram` the first of a batch.
+    /// stranger and sealed ones may not: the guard logs that, and notifies the sender. `own` is the
+    /// receiver's unicast address, and `datagram` the first of a batch.
     pub fn admits(
         &mut self,
         own: SocketAddr,
@@ -137,7 +137,10 @@ impl Guard {
             self.mismatches.record(source, Cause::StrangerHere, now);
             return false;
         }
-        let Some(stranger) = self.senders.stranger(own, source, now) else { return true };
+        let Some(stranger) = self.senders.stranger(own, source, now) else {
+            // The first byte of a frame's length can equal that of a sealed datagram.
+            return has_frame_length(datagram) || !self.explain(source, datagram, now);
+        };
         // A member that has exited just after its first datagram deserves no warning.
         if stranger != Source::Unknown || !self.senders.are_reported(own, now) {
             self.refuse(source, datagram, Cause::StrangerThere(stranger), now);
@@ -190,9 +193,9 @@ impl Guard {
         self.replies.pop_front()
     }
 
-    /// Call this for a delivered datagram that the protocol cannot parse. If the cause is that this
-    /// process lacks a key, the guard logs that, notifies the sender, and returns true.
-    pub fn explain(&mut self, source: SocketAddr, datagram: &[u8], now: Instant) -> bool {
+    /// Whether a datagram shows that this process lacks a key. If so, logs that and notifies the
+    /// sender.
+    pub(crate) fn explain(&mut self, source: SocketAddr, datagram: &[u8], now: Instant) -> bool {
         let needs_key =
             Header::read(datagram).is_some() || read_refusal(datagram) == Some(Refusal::HasKey);
         if self.keys.is_some() || !needs_key {
@@ -405,6 +408,13 @@ impl fmt::Debug for Guard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Guard").field("protocol", &self.protocol).finish_non_exhaustive()
     }
+}
+
+/// Whether a datagram begins with its own length, as the frames of all protocols do.
+fn has_frame_length(datagram: &[u8]) -> bool {
+    datagram
+        .split_first_chunk()
+        .is_some_and(|(length, rest)| u32::from_le_bytes(*length) as usize == rest.len())
 }
 
 /// Appends to a queue, and drops the oldest item if it is full.

@@ -16,17 +16,17 @@ use tokio::time::{sleep_until, timeout};
 use tracing::{debug, warn};
 
 use crate::api::bounds::HostedEngine;
-use crate::core::Clock;
+use crate::clock::Clock;
 use crate::core::inbox::Stop;
 use crate::host::{Host, Outlets};
 use crate::solo::counts::Counters;
-use crate::solo::datagram::{self, Envelope};
+use crate::solo::datagram::{self, Content, Envelope};
 use crate::solo::mail::{Mail, Waiting};
-use crate::solo::sockets::Sockets;
 use crate::solo::{Limits, Sight, User};
 use crate::storage::known_peers::{KnownPeers, PeerMatch};
 use crate::storage::sync::{Journal, Refused};
 use crate::transport::handshake::EXCLUDED;
+use crate::udp::Sockets;
 
 /// Timeout of a graceful stop for syncing the disk.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,6 +39,8 @@ const MAX_MEETING_MESSAGES: usize = 64;
 
 /// Sleep time when no timer is set.
 const IDLE: Duration = Duration::from_secs(3600);
+
+type Decoded<E> = (Envelope, Content<<E as Engine>::Message>);
 
 /// The task that steps the engine and dispatches its effects.
 pub(crate) struct Core<E: HostedEngine, U> {
@@ -54,8 +56,8 @@ pub(crate) struct Core<E: HostedEngine, U> {
     pub(crate) clock: Clock,
     /// Input taken from `mail` and not yet handled.
     pub(crate) waiting: Waiting<E>,
-    /// Room for the longest datagram, and one byte to find longer ones by.
-    pub(crate) buffer: Vec<u8>,
+    /// The datagrams of this turn with their sources; `None` for garbage.
+    pub(crate) received: Vec<(SocketAddr, Option<Decoded<E>>)>,
 }
 
 /// The destination of the engine's effects.
@@ -117,7 +119,7 @@ impl Peer {
     /// Sends a datagram to the confirmed address, or else to all. Returns whether any was sent.
     fn send(&self, sockets: &mut Sockets, bytes: &[u8]) -> bool {
         let targets = self.confirmed.as_ref().map_or(&*self.addresses, std::slice::from_ref);
-        targets.iter().filter(|target| sockets.send(bytes, **target)).count() > 0
+        targets.iter().filter(|target| sockets.send(**target, bytes).is_ok()).count() > 0
     }
 }
 
@@ -214,15 +216,16 @@ impl<E: HostedEngine, U: User<E>> Core<E, U> {
     }
 
     fn take_datagrams(&mut self, now: Instant) -> bool {
-        for _ in 0..self.limits.max_inputs_per_turn {
-            let Some((length, source)) = self.out.sockets.receive(&mut self.buffer) else {
-                return false;
-            };
+        let mut received = std::mem::take(&mut self.received);
+        let more = self.out.sockets.receive(self.limits.max_inputs_per_turn, |source, bytes| {
+            received.push((source, datagram::read(bytes, self.limits.max_datagram_bytes)));
+        });
+        for (source, decoded) in received.drain(..) {
             if self.is_flooded() {
                 self.out.counters.dropped.add();
                 continue;
             }
-            match self.classify(&self.buffer[..length]) {
+            match self.classify(decoded) {
                 Datagram::Heard(from, message) => {
                     self.out.seen(from, source);
                     self.receive(now, from, message);
@@ -233,13 +236,10 @@ impl<E: HostedEngine, U: User<E>> Core<E, U> {
                     self.out.share_maximum(from);
                     self.meet(from, incarnation, message);
                 }
-                Datagram::Garbage => {
-                    self.out.counters.garbage.add();
-                    self.out.sockets.explain(source, &self.buffer[..length]);
-                }
-                Datagram::Maximum(received) => {
+                Datagram::Garbage => self.out.counters.garbage.add(),
+                Datagram::Maximum(theirs) => {
                     if let Some(maximum) = &self.out.maximum {
-                        maximum.fetch_max(received, Ordering::Relaxed);
+                        maximum.fetch_max(theirs, Ordering::Relaxed);
                     }
                 }
                 Datagram::Refusing(from) if self.out.user.stops_when_refused() => {
@@ -254,7 +254,8 @@ impl<E: HostedEngine, U: User<E>> Core<E, U> {
                 }
             }
         }
-        true
+        self.received = received;
+        more
     }
 
     /// Counts a datagram whose incarnations do not match, and logs the first one of each peer.
@@ -265,38 +266,25 @@ impl<E: HostedEngine, U: User<E>> Core<E, U> {
         }
     }
 
-    fn classify(&self, bytes: &[u8]) -> Datagram<E::Message> {
-        if bytes.len() > self.limits.max_datagram_bytes {
-            return Datagram::Garbage;
-        }
-        if let Some((envelope, message)) = datagram::read::<E::Message>(bytes) {
-            return match self.check(&envelope) {
-                Ok(Some(_)) => Datagram::Heard(envelope.from, message),
-                Ok(None) => Datagram::New(envelope.from, envelope.incarnation, message),
-                Err(verdict) => verdict,
-            };
-        }
-        let Some((envelope, maximum)) = datagram::read_maximum(bytes) else {
-            return Datagram::Garbage;
-        };
-        self.check(&envelope).err().unwrap_or(Datagram::Maximum(maximum))
-    }
-
-    /// Returns the sender's recorded incarnation, or the verdict on a datagram that is refused.
-    fn check(&self, envelope: &Envelope) -> Result<Option<Incarnation>, Datagram<E::Message>> {
-        let Envelope { cluster, from, incarnation, to, met } = *envelope;
+    fn classify(&self, decoded: Option<Decoded<E>>) -> Datagram<E::Message> {
+        let Some((envelope, content)) = decoded else { return Datagram::Garbage };
+        let Envelope { cluster, from, incarnation, to, met } = envelope;
         let me = &self.out.me;
-        let Some(peer) = self.out.peers.get(&from) else { return Err(Datagram::Garbage) };
+        let Some(peer) = self.out.peers.get(&from) else { return Datagram::Garbage };
         if cluster != me.cluster || to != me.node {
-            return Err(Datagram::Garbage);
+            return Datagram::Garbage;
         }
         if met.is_some_and(|met| met != me.incarnation) {
-            return Err(Datagram::Refusing(from));
+            return Datagram::Refusing(from);
         }
         if peer.met.is_some_and(|met| met != incarnation) {
-            return Err(Datagram::Replaced(from));
+            return Datagram::Replaced(from);
         }
-        Ok(peer.met)
+        match content {
+            Content::Maximum(maximum) => Datagram::Maximum(maximum),
+            Content::Message(message) if peer.met.is_some() => Datagram::Heard(from, message),
+            Content::Message(message) => Datagram::New(from, incarnation, message),
+        }
     }
 
     fn receive(&mut self, now: Instant, from: NodeId, message: E::Message) {

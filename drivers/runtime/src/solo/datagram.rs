@@ -3,7 +3,6 @@
 //! The envelope names the receiver's cluster, node id, and incarnation as the sender knows it. Any
 //! other receiver refuses it, because addresses get reused and directories get emptied.
 
-use bytes::BytesMut;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod_codec::frame;
@@ -12,8 +11,7 @@ use synod_engine::{ClusterId, Incarnation, NodeId};
 /// The kind of frame that holds a message of the engine.
 const DATAGRAM: u8 = 1;
 
-/// The kind of frame that holds the [shared number](crate::Endpoints::share_maximum). Older versions
-/// drop it.
+/// The kind of frame that holds the [shared number](crate::Endpoints::share_maximum).
 const MAXIMUM: u8 = 2;
 
 /// The sender and receiver of a datagram.
@@ -28,6 +26,13 @@ pub(crate) struct Envelope {
     pub(crate) met: Option<Incarnation>,
 }
 
+#[derive(PartialEq, Eq, Debug)]
+pub(crate) enum Content<M> {
+    Message(M),
+    /// The sender's shared number.
+    Maximum(u64),
+}
+
 /// Writes a datagram over what `out` holds; false, and nothing to send, if it is longer than `max_bytes`.
 pub(crate) fn write<M: Serialize>(
     envelope: &Envelope,
@@ -40,29 +45,31 @@ pub(crate) fn write<M: Serialize>(
     out.len() <= max_bytes
 }
 
-/// Reads a datagram; `None` if these bytes are not exactly one.
-pub(crate) fn read<M: DeserializeOwned>(bytes: &[u8]) -> Option<(Envelope, M)> {
-    read_kind(DATAGRAM, bytes)
-}
-
 /// Writes a datagram with the shared number over what `out` holds.
 pub(crate) fn write_maximum(envelope: &Envelope, maximum: u64, out: &mut Vec<u8>) {
     out.clear();
     frame::write(MAXIMUM, 0, out, |out| synod_codec::encode(&(envelope, maximum), out));
 }
 
-/// Reads a datagram with the shared number; `None` if these bytes are not exactly one.
-pub(crate) fn read_maximum(bytes: &[u8]) -> Option<(Envelope, u64)> {
-    read_kind(MAXIMUM, bytes)
-}
-
-fn read_kind<M: DeserializeOwned>(kind: u8, bytes: &[u8]) -> Option<(Envelope, M)> {
-    let mut buffer = BytesMut::from(bytes);
-    let frame = frame::read(&mut buffer, bytes.len()).ok()??;
-    if frame.kind != kind || frame.group != 0 || !buffer.is_empty() {
+/// Reads a datagram; `None` if these bytes are not exactly one, or more than `max_bytes`.
+pub(crate) fn read<M: DeserializeOwned>(
+    bytes: &[u8],
+    max_bytes: usize,
+) -> Option<(Envelope, Content<M>)> {
+    if bytes.len() > max_bytes {
         return None;
     }
-    synod_codec::decode(&frame.payload).ok()
+    match frame::exactly(bytes)? {
+        (DATAGRAM, 0, payload) => {
+            let (envelope, message) = synod_codec::decode(payload).ok()?;
+            Some((envelope, Content::Message(message)))
+        }
+        (MAXIMUM, 0, payload) => {
+            let (envelope, maximum) = synod_codec::decode(payload).ok()?;
+            Some((envelope, Content::Maximum(maximum)))
+        }
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -81,14 +88,15 @@ mod tests {
     fn a_datagram_round_trips_and_garbage_is_refused() {
         let mut bytes = Vec::new();
         assert!(write(&ENVELOPE, &"hello".to_owned(), 1_400, &mut bytes));
-        assert_eq!(read::<String>(&bytes), Some((ENVELOPE, "hello".to_owned())));
-        assert_eq!(read::<u64>(&bytes), None, "another message");
-        assert_eq!(read::<String>(&bytes[..bytes.len() - 1]), None, "cut short");
-        assert_eq!(read::<String>(&[&bytes[..], &[0]].concat()), None, "with something behind");
+        let text = |bytes: &[u8]| read::<String>(bytes, 1_400);
+        assert_eq!(text(&bytes), Some((ENVELOPE, Content::Message("hello".to_owned()))));
+        assert_eq!(read::<u64>(&bytes, 1_400), None, "another message");
+        assert_eq!(text(&bytes[..bytes.len() - 1]), None, "cut short");
+        assert_eq!(text(&[&bytes[..], &[0]].concat()), None, "with something behind");
         for byte in 0..bytes.len() {
             let mut bad = bytes.clone();
             bad[byte] ^= 0x10;
-            assert_eq!(read::<String>(&bad), None, "byte {byte} is wrong");
+            assert_eq!(text(&bad), None, "byte {byte} is wrong");
         }
     }
 

@@ -16,18 +16,18 @@ use tokio::sync::watch;
 use tracing::{error, info, warn};
 
 use crate::api::bounds::HostedEngine;
-use crate::core::Clock;
+use crate::clock::Clock;
 use crate::core::inbox::Stop;
 use crate::host::Host;
 use crate::solo::core::{Core, Me, Out, Peer};
 use crate::solo::counts::{Counters, Counts};
 use crate::solo::mail::{Asked, Busy, Mail, Waiting};
-use crate::solo::sockets::Sockets;
 use crate::solo::{Config, User, lookups};
 use crate::startup::threads::{run_core, spawn};
 use crate::storage::directory::Home;
 use crate::storage::known_peers::KnownPeers;
 use crate::storage::sync::{self, Journal, SyncReport};
+use crate::udp::Sockets;
 use crate::{Endpoints, Identity, Lock, StartError, StopReason};
 
 /// Interval between checks that the directory still exists.
@@ -82,7 +82,7 @@ pub fn start_at<E: HostedEngine, U: User<E>>(
     let sockets = {
         let _guard = runtime.enter();
         lookups::start(config.node, endpoints, &mail);
-        Sockets::new(sockets, endpoints.key.clone()).map_err(io)?
+        Sockets::new(sockets, endpoints.key.clone(), "solo").map_err(io)?
     };
     let counters = Arc::new(Counters::default());
     let known_peers = Arc::new(KnownPeers::new(config.dir.clone(), identity.clone()));
@@ -112,7 +112,7 @@ pub fn start_at<E: HostedEngine, U: User<E>>(
         limits: config.limits.clone(),
         clock: Clock::start(),
         waiting: Waiting::default(),
-        buffer: vec![0; config.limits.max_datagram_bytes + 1],
+        received: Vec::new(),
     };
     let (stop_reason, stopped) = watch::channel(None);
     let sync = spawn("synod-sync", {

@@ -67,12 +67,8 @@ impl Gate {
     ) -> usize {
         if self.guard.overhead() == 0 {
             let first = all.clone().next().unwrap_or_default();
-            let now = Instant::now();
-            if !self.guard.admits(self.own, from, first, now) {
+            if !self.guard.admits(self.own, from, first, Instant::now()) {
                 return all.len();
-            }
-            if !has_frame_length(first) {
-                self.guard.explain(from, first, now);
             }
             take(from, all, by_group);
             return 0;
@@ -118,11 +114,4 @@ impl Gate {
             socket.send(to, &datagram, datagram.len()).ok();
         }
     }
-}
-
-/// Whether a datagram begins with its own length, as a frame does. The checksum is verified later.
-fn has_frame_length(datagram: &[u8]) -> bool {
-    datagram
-        .split_first_chunk()
-        .is_some_and(|(length, rest)| u32::from_le_bytes(*length) as usize == rest.len())
 }

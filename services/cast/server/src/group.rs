@@ -30,13 +30,13 @@ use synod_engine::{NodeId, Random, Token};
 use synod_io::sync::lock;
 use synod_key::{Guard, Mismatch};
 use synod_multicast::{Multicast, Order, Request};
-use synod_runtime::Resolver;
 use synod_runtime::host::Host;
+use synod_runtime::{Clock, Resolver};
 use tokio::sync::mpsc;
 
 pub use config::{Config, Error, Faults, JoinOptions};
 
-use self::core::{Clock, Core, HEARTBEAT_MS, Out, Published, heartbeats};
+use self::core::{Core, HEARTBEAT_MS, Out, Published, heartbeats};
 pub use self::events::Events;
 use crate::gate::{Gate, check_listen};
 use crate::membership::Membership;

@@ -1,10 +1,9 @@
 //! The handles through which a program uses its member.
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::sync::{Arc, OnceLock};
 
-use synod_key::Guard;
-use tokio::net::UdpSocket;
+use synod_runtime::udp::Sockets;
 use tokio::sync::{broadcast, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
@@ -43,10 +42,10 @@ impl Mesh {
     pub async fn join_with(config: Config, options: Options) -> Result<Self, Error> {
         config.check()?;
         options.check_listen(config.listen)?;
-        let guard = Guard::new(options.key, "gossip");
         let cannot_listen = |error| Error::Listen(config.listen, Arc::new(error));
-        let socket = UdpSocket::bind(config.listen).await.map_err(cannot_listen)?;
+        let socket = UdpSocket::bind(config.listen).map_err(cannot_listen)?;
         let own = socket.local_addr().map_err(cannot_listen)?;
+        let sockets = Sockets::new(vec![socket], options.key, "gossip").map_err(cannot_listen)?;
         let address = config.advertise.unwrap_or(own);
         let group = config.group.clone();
         let node = Node::start(config, address)?;
@@ -54,7 +53,7 @@ impl Mesh {
         let ended = Arc::new(OnceLock::new());
         let mesh = Self { address, calls, ended: Arc::clone(&ended) };
         synod_io::task::spawn(async move {
-            if let Some(reason) = task::run(node, socket, own, guard, &group, &mut queue).await {
+            if let Some(reason) = task::run(node, sockets, &group, &mut queue).await {
                 ended.get_or_init(|| reason);
             }
         });

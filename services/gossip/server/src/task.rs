@@ -1,13 +1,11 @@
 //! The task that owns a member's socket and its node.
 
 use std::fmt;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use socket2::{SockAddr, SockRef};
-use synod_key::Guard;
+use synod_runtime::udp::Sockets;
 use tokio::io::Interest;
-use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
 
 use crate::Error;
@@ -27,55 +25,38 @@ const SEND_BUFFER_BYTES: usize = 1 << 20;
 /// Runs until the member ends, and returns why; `None` if all its handles were dropped.
 pub(crate) async fn run(
     mut node: Node,
-    socket: UdpSocket,
-    own: SocketAddr,
-    mut guard: Guard,
+    mut sockets: Sockets,
     group: &str,
     calls: &mut mpsc::Receiver<Call>,
 ) -> Option<Error> {
-    // Room for any datagram, so that an oversized one is reported as that and not as damaged.
-    let mut buffer = vec![0; 1 << 16];
     let (mut dropped, mut unsent) = (Warnings::default(), Warnings::default());
     let mut warn_unsent = |to: &SockAddr, error| {
         let to = to.as_socket().expect("members have IP addresses");
         unsent.warn(format_args!("cannot send to {to}: {error}"));
     };
-    let (raw, mut facts) = (SockRef::from(&socket), Outbox::default());
+    let mut facts = Outbox::default();
     // The default size works too, for fewer vanished hosts.
-    raw.set_send_buffer_size(SEND_BUFFER_BYTES).ok();
+    SockRef::from(sockets.first()).set_send_buffer_size(SEND_BUFFER_BYTES).ok();
     loop {
         // Datagrams come before timers: after a stall, the answer to a probe may already be waiting.
-        for _ in 0..BATCH {
-            let Ok((size, source)) = socket.try_recv_from(&mut buffer) else { break };
-            let (bytes, now) = (&buffer[..size], Instant::now());
-            if !guard.admits(own, source, bytes, now) {
-                continue;
-            }
-            let mut fault = None;
-            guard.open(source, bytes, now, |source, plain| match Datagram::read(plain, group) {
-                Ok(datagram) => node.receive(source, datagram),
-                Err(why) => fault = Some(why),
-            });
-            if let Some(why) = fault.filter(|_| !guard.explain(source, bytes, now)) {
-                dropped.warn(format_args!("dropped a datagram from {source}: {why}"));
-            }
-        }
-        while let Some((to, reply)) = guard.take_reply() {
-            // The guard repeats a challenge that was lost.
-            raw.send_to(&reply, &to.into()).ok();
-        }
+        sockets.receive(BATCH, |source, bytes| match Datagram::read(bytes, group) {
+            Ok(datagram) => node.receive(source, datagram),
+            Err(why) => dropped.warn(format_args!("dropped a datagram from {source}: {why}")),
+        });
         let due = tokio::time::sleep(node.tick());
-        for (address, datagram) in node.take_outbox() {
-            let (to, mut bytes) = (address.into(), Vec::new());
-            guard.seal(address, &datagram.write(group), &mut bytes, Instant::now());
+        for (to, datagram) in node.take_outbox() {
+            let bytes = datagram.write(group);
             if matches!(datagram.body, Body::Facts(_)) {
-                facts.push(to, bytes);
-            } else if let Err(error) = raw.send_to(&bytes, &to) {
-                warn_unsent(&to, error);
+                facts.push(to.into(), sockets.seal(to, &bytes).to_vec());
+            } else if let Err(error) = sockets.send(to, &bytes) {
+                warn_unsent(&to.into(), error);
             }
         }
         // Facts that find no room wait until the socket is writable again.
-        socket.try_io(Interest::WRITABLE, || facts.send(&raw, &mut warn_unsent)).ok();
+        let socket = sockets.first();
+        socket
+            .try_io(Interest::WRITABLE, || facts.send(&SockRef::from(socket), &mut warn_unsent))
+            .ok();
         if node.ended.is_some() {
             return node.ended;
         }

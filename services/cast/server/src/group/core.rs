@@ -11,6 +11,7 @@ use std::time::Duration;
 use synod_engine::{Engine, Input, Instant, NodeId, Position, Random, TaskId, Token};
 use synod_key::Mismatch;
 use synod_multicast::{Event, Message, Multicast, Request};
+use synod_runtime::Clock;
 use synod_runtime::host::{Host, Outlets};
 use tokio::sync::mpsc::{self, error::TryRecvError};
 use tokio::time::sleep_until;
@@ -61,24 +62,6 @@ pub(crate) struct Core {
     pub(crate) incoming: mpsc::Receiver<(Token, Request)>,
     pub(crate) clock: Clock,
     pub(crate) published: Arc<Mutex<Published>>,
-}
-
-/// Monotonic time, as the engine counts it.
-#[derive(Clone, Copy)]
-pub(crate) struct Clock(std::time::Instant);
-
-impl Clock {
-    pub(crate) fn start() -> Self {
-        Self(std::time::Instant::now())
-    }
-
-    fn now(self) -> Instant {
-        Instant::START + self.0.elapsed()
-    }
-
-    fn at(self, instant: Instant) -> tokio::time::Instant {
-        (self.0 + instant.since(Instant::START)).into()
-    }
 }
 
 /// The outlets for the engine's effects: the socket and the event queue.
