@@ -142,7 +142,7 @@ impl Node {
             Body::Facts(message) if from != self.id => {
                 self.step_replica(Some(Input::Message { from, message }));
             }
-            Body::Claim { .. } | Body::Age { .. } | Body::Membership(_) | Body::Facts(_) => {
+            Body::Retired | Body::Age { .. } | Body::Membership(_) | Body::Facts(_) => {
                 self.meet_namesake(source, &body);
             }
         }

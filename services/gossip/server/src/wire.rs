@@ -31,9 +31,7 @@ pub(crate) enum Body {
     Membership(synod_detector::Message),
     Facts(anti_entropy::Message),
     /// No supported release sends this. It keeps the number of `Age`.
-    Claim {
-        started_us: u64,
-    },
+    Retired,
     /// Between two processes of one name: the younger one stops.
     Age {
         started_us: u64,

@@ -128,8 +128,7 @@ impl Folder {
                 return Ok(false);
             }
             let mode = attributes.mode_of_copy(Some(metadata.mode()));
-            if attributes.handling() == Handling::Single || is_current(&metadata, mode, attributes)
-            {
+            if attributes.handling == Handling::Single || is_current(&metadata, mode, attributes) {
                 return Ok(true);
             }
             // The file's other name may be outside the folder, so the file is replaced instead.
@@ -213,7 +212,7 @@ impl Folder {
         old: Option<at::Stat>,
         attributes: Attributes,
     ) -> io::Result<()> {
-        let is_single = attributes.handling() == Handling::Single;
+        let is_single = attributes.handling == Handling::Single;
         #[allow(clippy::useless_conversion, reason = "the field has 16 bits on macOS")]
         let mode = attributes.mode_of_copy(old.map(|old| old.st_mode.into()));
         match old {
@@ -252,7 +251,7 @@ impl Folder {
                 }
                 match at::mkdirat(&parent, name, Mode::RWXU) {
                     // Only a preserved mode can widen later, so any other is set from the start.
-                    Ok(()) if attributes.handling() != Handling::Preserved => {
+                    Ok(()) if attributes.handling != Handling::Preserved => {
                         let folder = open(&parent, name, OFlags::DIRECTORY)?;
                         let inherited = folder.metadata()?.mode() & SET_ID;
                         mode::set(&folder, attributes.mode_of_copy(None) | inherited | 0o700)?;

@@ -1,7 +1,4 @@
 //! The description of a transfer that precedes its data: the file list, and what the files are part of.
-//!
-//! Plain files, which have the mode 0644, are described by their list alone. Anything else
-//! appends to the list.
 
 use std::collections::BTreeSet;
 use std::fs::Metadata;
@@ -25,7 +22,7 @@ pub(crate) const MAX_SEGMENT_BYTES: usize = 16 << 20;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Manifest {
     pub(crate) files: Vec<Listed>,
-    /// `None` for plain files, which have neither folders nor attributes.
+    /// `None` only from a sender of 0.1.6, whose files then have [`Attributes::PLAIN`].
     pub(crate) extension: Option<Extension>,
 }
 
@@ -57,10 +54,11 @@ pub(crate) struct Link {
 
 /// The permissions and the modification time of an entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(from = "WireAttributes", into = "WireAttributes")]
 pub(crate) struct Attributes {
-    /// The source's mode, with the [`Handling`] above its 16 bits. Release 0.1.5 ignores those, and
-    /// preserves every mode.
+    /// The source's permissions, with its set-id bits.
     mode: u32,
+    pub(crate) handling: Handling,
     /// The modification time since 1970.
     pub(crate) seconds: i64,
     pub(crate) nanoseconds: u32,
@@ -70,11 +68,43 @@ pub(crate) struct Attributes {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Handling {
     /// As `cp -p`: the copy gets the mode and the time.
-    Preserved = 0,
+    Preserved,
     /// The copy gets the time. The umask limits a new entry's mode, and an existing one's never widens.
-    Merged = 1,
+    Merged,
     /// As `cp`: the umask limits a new file's mode, and an existing file keeps its own.
-    Single = 2,
+    Single,
+}
+
+/// [`Attributes`] as they are sent. Receivers of 0.1.6 accept no further field.
+#[derive(Serialize, Deserialize)]
+struct WireAttributes {
+    /// The mode in the lower 16 bits, and the handling above them.
+    mode_and_handling: u32,
+    seconds: i64,
+    nanoseconds: u32,
+}
+
+impl From<Attributes> for WireAttributes {
+    fn from(Attributes { mode, handling, seconds, nanoseconds }: Attributes) -> Self {
+        let code = match handling {
+            Handling::Preserved => 0,
+            Handling::Merged => 1,
+            Handling::Single => 2,
+        };
+        Self { mode_and_handling: mode | code << 16, seconds, nanoseconds }
+    }
+}
+
+impl From<WireAttributes> for Attributes {
+    fn from(WireAttributes { mode_and_handling, seconds, nanoseconds }: WireAttributes) -> Self {
+        let handling = match mode_and_handling >> 16 {
+            0 => Handling::Preserved,
+            1 => Handling::Merged,
+            // An unknown code gets the handling that changes least.
+            _ => Handling::Single,
+        };
+        Self { mode: mode_and_handling & 0o7777, handling, seconds, nanoseconds }
+    }
 }
 
 /// The place of a transfer in a stream.
@@ -90,28 +120,20 @@ pub(crate) struct Segment {
 impl Attributes {
     /// The attributes of a file that is described by the list alone.
     pub(crate) const PLAIN: Self =
-        Self { mode: 0o644 | (Handling::Single as u32) << 16, seconds: 0, nanoseconds: 0 };
+        Self { mode: 0o644, handling: Handling::Single, seconds: 0, nanoseconds: 0 };
 
     pub(crate) fn of(metadata: &Metadata) -> Self {
-        let nanoseconds = metadata.mtime_nsec() as u32;
-        Self { mode: metadata.mode() & 0o7777, seconds: metadata.mtime(), nanoseconds }
-    }
-
-    pub(crate) fn set_handling(&mut self, handling: Handling) {
-        self.mode = self.mode & 0o7777 | (handling as u32) << 16;
-    }
-
-    pub(crate) fn handling(self) -> Handling {
-        match self.mode >> 16 {
-            0 => Handling::Preserved,
-            1 => Handling::Merged,
-            _ => Handling::Single,
+        Self {
+            mode: metadata.mode() & 0o7777,
+            handling: Handling::Preserved,
+            seconds: metadata.mtime(),
+            nanoseconds: metadata.mtime_nsec() as u32,
         }
     }
 
     /// The mode of the copy, given that of the entry which has its name now.
     pub(crate) fn mode_of_copy(self, existing: Option<u32>) -> u32 {
-        match (self.handling(), existing) {
+        match (self.handling, existing) {
             (Handling::Preserved, _) => self.mode(),
             (Handling::Merged | Handling::Single, None) => mode::of_new(self.mode()),
             (Handling::Merged, Some(existing)) => mode::of_merged(self.mode(), existing),
@@ -215,7 +237,7 @@ fn is_name(name: &str) -> bool {
 mod tests {
     use super::*;
 
-    const ATTRIBUTES: Attributes = Attributes { mode: 0o6755, seconds: 0, nanoseconds: 0 };
+    const ATTRIBUTES: Attributes = Attributes { mode: 0o6755, ..Attributes::PLAIN };
 
     fn listed(name: &str) -> Listed {
         Listed { name: name.into(), size_bytes: 0, checksum: 0, block_bytes: 1_000 }
@@ -260,6 +282,21 @@ mod tests {
         assert!(!is_accepted(&tree(&["a/b", "a"], &[], &[])));
         assert!(!is_accepted(&tree(&[], &["a"], &["a"])));
         assert_eq!(ATTRIBUTES.mode(), 0o755);
+    }
+
+    #[test]
+    fn attributes_are_sent_as_0_1_6_reads_them() {
+        for (handling, sent) in [
+            (Handling::Preserved, 0x0_0ded_u32),
+            (Handling::Merged, 0x1_0ded),
+            (Handling::Single, 0x2_0ded),
+        ] {
+            let attributes = Attributes { mode: 0o6755, handling, seconds: -7, nanoseconds: 9 };
+            let mut bytes = Vec::new();
+            synod_codec::encode(&attributes, &mut bytes);
+            assert_eq!(synod_codec::decode(&bytes), Ok((sent, -7_i64, 9_u32)));
+            assert_eq!(synod_codec::decode(&bytes), Ok(attributes));
+        }
     }
 
     #[test]

@@ -323,7 +323,7 @@ impl Store {
         if !is_same || *state != State::Arrives {
             return false;
         }
-        if attributes.handling() == Handling::Single {
+        if attributes.handling == Handling::Single {
             self.whole += 1;
         } else {
             // The file's job finds it in place, and applies this transfer's attributes.

@@ -63,17 +63,14 @@ pub(crate) fn list(
     };
     let folders = walk.tree.folders.iter_mut().map(|(_, attributes)| attributes);
     for attributes in walk.tree.files.iter_mut().chain(folders) {
-        attributes.set_handling(handling);
+        attributes.handling = handling;
     }
     if let Some(first) = walk.set_id.first() {
         let (count, first) = (walk.set_id.len(), first.display());
         tracing::warn!("receivers drop the set-id bits of {count} entries, such as {first}");
     }
 
-    // A receiver of 0.1.5 takes any attributes for `--preserve`, so ordinary files go without them.
-    let is_plain = handling == Handling::Single
-        && walk.tree.files.iter().all(|file| file.mode() == Attributes::PLAIN.mode());
-    let extension = (!is_plain).then_some(Extension::Tree(walk.tree));
+    let extension = Some(Extension::Tree(walk.tree));
     Ok((Manifest { files: walk.files, extension }, walk.paths))
 }
 

@@ -26,7 +26,7 @@ impl Node {
             Body::Age { started_us, age_us, .. } if self.is_younger(started_us, age_us) => {
                 self.ended = Some(Error::NameTaken(source));
             }
-            Body::Age { is_reply: true, .. } | Body::Claim { .. } => {}
+            Body::Age { is_reply: true, .. } | Body::Retired => {}
             Body::Age { is_reply: false, .. } => self.send_age(source, true),
             Body::Membership(_) | Body::Facts(_) => self.claim_name(source),
         }

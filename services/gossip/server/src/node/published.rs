@@ -40,8 +40,7 @@ pub(super) struct Run {
 
 impl fmt::Display for Run {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Members of 0.1.5 check the digest only if the number has this sign.
-        write!(f, "{} +{}", self.address, self.started_us)
+        write!(f, "{} {}", self.address, self.started_us)
     }
 }
 

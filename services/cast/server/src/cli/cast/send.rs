@@ -236,10 +236,11 @@ fn show(summary: &Summary, is_stream: bool) {
         return outln!("a one-way transfer is not confirmed: see each receiver's result");
     }
 
-    // Scripts may look for the capitals that 0.1.5 prints.
-    let mut rows = table(&match std::io::stdout().is_terminal() {
-        true => ["receiver", "address", "time", "lost on the way", "result"],
-        false => ["RECEIVER", "ADDRESS", "TIME", "LOST ON THE WAY", "RESULT"],
+    // Scripts may look for the headings in capitals.
+    let mut rows = table(&if std::io::stdout().is_terminal() {
+        ["receiver", "address", "time", "lost on the way", "result"]
+    } else {
+        ["RECEIVER", "ADDRESS", "TIME", "LOST ON THE WAY", "RESULT"]
     });
     for receiver in receivers {
         let result = receiver.outcome.as_ref().map_or_else(String::clone, |()| "whole".to_owned());
