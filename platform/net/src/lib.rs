@@ -8,6 +8,7 @@
 //! | agree on the version of a protocol | [`hello`] |
 //! | encode a control message, so that it can gain a field | [`named`] |
 //! | notice a peer whose machine has vanished | [`tcp`] |
+//! | connect a command to a running standalone tool | [`control`] |
 //! | try the nodes of a cluster in turn | [`Failover`] |
 //! | find out whether a failed request changed anything | [`Error::outcome`] |
 //! | send HTTP requests, upgrade connections | `http::Client` (feature `http`) |
@@ -16,6 +17,7 @@
 //! Each protocol defines its own messages. TLS and credentials come from [`synod_tls`].
 
 mod accept;
+pub mod control;
 mod error;
 mod failover;
 mod framed;

@@ -3,6 +3,7 @@
 #![cfg(test)]
 
 mod accept;
+mod control;
 mod failover;
 mod framed;
 mod hello;

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use synod_net::control::{Channel, Encoding, Protocol};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 
@@ -21,11 +21,11 @@ pub(crate) use server::{NodeView, Server};
 
 const SOCKET: &str = "control.sock";
 
-/// Maximum length of a request or an answer.
-const MAX_LINE_BYTES: u64 = 1 << 20;
-
 /// Time within which a node answers a request for its status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
+
+const PROTOCOL: Protocol =
+    Protocol { encoding: Encoding::JsonLines, max_bytes: 1 << 20, timeout: STATUS_TIMEOUT };
 
 /// The state of a node, and its view of the group.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -142,30 +142,21 @@ async fn operate(dir: &Path, request: &Request) -> Result<Status, ControlError> 
 
 async fn ask(dir: &Path, request: &Request, limit: Duration) -> Result<Status, ControlError> {
     let connected = async { UnixStream::connect(&SocketPath::of(dir)?.path).await };
-    let mut stream = connected.await.map_err(|error| {
+    let stream = connected.await.map_err(|error| {
         ControlError::Unreachable(format!("no node answers in {}: {error}", dir.display()))
     })?;
+    let mut channel = Channel::new(stream, PROTOCOL);
     let exchange = async {
-        write_line(&mut stream, request).await?;
-        read_line(&mut stream).await
+        channel.send(request).await?;
+        channel.receive().await.map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => io::Error::other("it has stopped; see its log"),
+            _ => error,
+        })
     };
     let answer = timeout(limit, exchange).await.unwrap_or(Err(io::ErrorKind::TimedOut.into()));
     answer.map_err(|error| {
         ControlError::Unknown(format!("the node in {} did not answer: {error}", dir.display()))
     })?
-}
-
-async fn write_line(stream: &mut UnixStream, message: &impl Serialize) -> io::Result<()> {
-    let line = serde_json::to_string(message).expect("it is plain data") + "\n";
-    stream.write_all(line.as_bytes()).await
-}
-
-async fn read_line<T: for<'de> Deserialize<'de>>(stream: &mut UnixStream) -> io::Result<T> {
-    let mut line = String::new();
-    if BufReader::new(stream.take(MAX_LINE_BYTES)).read_line(&mut line).await? == 0 {
-        return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "it has stopped; see its log"));
-    }
-    Ok(serde_json::from_str(&line)?)
 }
 
 /// A path to the socket of a directory.

@@ -13,9 +13,9 @@
 //!
 //! // A client may ask any node. Once a value is chosen, every proposal returns that value.
 //! let question = Question::Propose(Value("red".into()));
-//! let (_, mut conversation) = ask_any(peers.addresses, &question).await?;
-//! while let Some(answer) = conversation.receive().await? {
-//!     if let Answer::Chosen(value) = answer {
+//! let (_, mut channel) = ask_any(peers.addresses, &question).await?;
+//! loop {
+//!     if let Answer::Chosen(value) = channel.receive().await? {
 //!         println!("{value}");
 //!         break;
 //!     }

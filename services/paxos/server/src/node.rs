@@ -4,20 +4,21 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use synod_engine::NodeId;
+use synod_net::control::{Channel, check_user};
 use synod_paxos::basic::{Paxos, Request, Value};
 use synod_runtime::{Endpoints, Reserved, StartError, StopReason, solo};
-use synod_tls::{DENIED, PlainAccess, Source};
+use synod_tls::PlainAccess;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use crate::config::{Config, Error, group};
-use crate::console::{Answer, Conversation, Question, Status};
+use crate::console::{Answer, PROTOCOL, Question, Status, read_question};
 use crate::observer::{Observer, Subscribers};
 use crate::seen::{Seen, What};
 
 /// Maximum number of concurrent console connections. Further clients wait.
-const MAX_CONVERSATIONS: usize = 64;
+const MAX_CONNECTIONS: usize = 64;
 
 type Running = solo::Node<Paxos>;
 
@@ -87,7 +88,7 @@ fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
 
 /// Accepts and serves console connections.
 async fn serve(console: TcpListener, node: Arc<Running>, subscribers: Arc<Subscribers>) {
-    synod_net::serve(console, MAX_CONVERSATIONS, |stream| {
+    synod_net::serve(console, MAX_CONNECTIONS, |stream| {
         let (node, subscribers) = (node.clone(), subscribers.clone());
         // An error only means that the client is gone.
         async move { serve_client(stream, &node, &subscribers).await }
@@ -100,21 +101,15 @@ async fn serve_client(
     node: &Running,
     subscribers: &Subscribers,
 ) -> std::io::Result<()> {
-    let admitted = PlainAccess::current().admit(|| Source::of(&stream));
-    let mut conversation = Conversation::on(stream);
-    // The refusal follows the request, because closing with unread input would reset the connection.
-    let question = conversation.question().await?;
-    if let Err(stranger) = admitted {
-        let why = format!(
-            "{DENIED}: it serves only its own user and root, and the caller is {}; start it with \
-             --local-users or --insecure",
-            stranger.0
-        );
-        return conversation.send(&Answer::Refused(why)).await;
+    let admitted = check_user(&stream, "it");
+    let mut channel = Channel::new(stream, PROTOCOL);
+    let question = read_question(&mut channel).await?;
+    if let Err(refusal) = admitted {
+        return channel.send(&Answer::Refused(refusal.to_string())).await;
     }
 
     match question {
-        Ok(Question::Propose(value)) => propose(conversation, node, subscribers, value).await,
+        Ok(Question::Propose(value)) => propose(channel, node, subscribers, value).await,
         Ok(Question::Status) => {
             let answer = match subscribers.view() {
                 Some(view) => Answer::Status(Status {
@@ -125,15 +120,15 @@ async fn serve_client(
                 }),
                 None => Answer::Refused("the node is starting; try again".into()),
             };
-            conversation.send(&answer).await
+            channel.send(&answer).await
         }
-        Err(why) => conversation.send(&Answer::Refused(why.into())).await,
+        Err(why) => channel.send(&Answer::Refused(why.into())).await,
     }
 }
 
 /// Proposes a value, and streams the node's events until the request is answered.
 async fn propose(
-    mut conversation: Conversation,
+    mut channel: Channel<TcpStream>,
     node: &Running,
     subscribers: &Subscribers,
     value: Value,
@@ -141,12 +136,12 @@ async fn propose(
     let token = subscribers.token();
     let mut listener = subscribers.listen();
     if let Err(busy) = node.request(token, Request::Propose(value)) {
-        return conversation.send(&Answer::Refused(busy.to_string())).await;
+        return channel.send(&Answer::Refused(busy.to_string())).await;
     }
     let answer = loop {
         let seen = tokio::select! {
             seen = listener.recv() => seen,
-            () = conversation.closed() => break None,
+            () = channel.closed() => break None,
         };
         let Some(seen) = seen else {
             break Some(Answer::Refused("the client fell too far behind the node's events; the value may still be chosen; try again".into()));
@@ -160,13 +155,13 @@ async fn propose(
             }
             _ => None,
         };
-        conversation.send(&Answer::Seen(seen)).await?;
+        channel.send(&Answer::Seen(seen)).await?;
         if last.is_some() {
             break last;
         }
     };
     match answer {
-        Some(answer) => conversation.send(&answer).await,
+        Some(answer) => channel.send(&answer).await,
         // The client is gone, but the value may still be chosen. If the node is too busy to take
         // the cancellation, the request stays pending, which is harmless.
         None => {

@@ -7,17 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_engine::NodeId;
+use synod_net::control::Channel;
 use synod_runtime::Disk;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tracing::warn;
 
-use super::{
-    ControlError, MemberStatus, Request, STATUS_TIMEOUT, SocketPath, Status, operations, read_line,
-    write_line,
-};
+use super::{ControlError, MemberStatus, PROTOCOL, Request, SocketPath, Status, operations};
 use crate::config::Config;
 use crate::group::{Group, Handover, Report};
 use crate::options::Options;
@@ -123,9 +121,9 @@ async fn accept(listener: UnixListener, shared: Arc<Shared>) {
     }
 }
 
-async fn serve(mut stream: UnixStream, shared: Arc<Shared>) {
-    let Ok(request) = timeout(STATUS_TIMEOUT, read_line(&mut stream)).await else { return };
-    let done = match request {
+async fn serve(stream: UnixStream, shared: Arc<Shared>) {
+    let mut channel = Channel::new(stream, PROTOCOL);
+    let done = match channel.receive_due().await {
         Ok(Request::Status) => Ok(()),
         Ok(Request::Handover { to }) => operations::handover(&shared, to).await,
         Ok(Request::Replace { node, address, incarnation }) => {
@@ -136,7 +134,7 @@ async fn serve(mut stream: UnixStream, shared: Arc<Shared>) {
         }
     };
     // The client may have gone.
-    timeout(STATUS_TIMEOUT, write_line(&mut stream, &done.map(|()| shared.status()))).await.ok();
+    channel.send(&done.map(|()| shared.status())).await.ok();
 }
 
 impl Shared {

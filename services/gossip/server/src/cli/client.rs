@@ -1,6 +1,6 @@
 //! The commands that ask a running member.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, Write};
 use std::net::{Ipv4Addr, TcpStream};
 
 use crate::{KeyFile, Member, check_fact};
@@ -8,12 +8,13 @@ use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
 use synod_cli::output::{confirm, print_json, write_bytes};
+use synod_net::control::{Channel, Protocol};
 
-use crate::cli::control::{Reply, Request, TIMEOUT, line, tokens};
+use crate::cli::control::{PROTOCOL, Reply, Request, tokens};
 use crate::cli::{failure, show};
 
 /// Room for a member with the most and largest facts, every byte escaped.
-const MAX_REPLY_BYTES: u64 = 2 << 20;
+const MAX_REPLY_BYTES: usize = 2 << 20;
 
 /// A command's way to the local member.
 pub(crate) struct Client {
@@ -98,16 +99,17 @@ impl Client {
     /// Sends a request, and yields the members of the answer.
     fn ask(&self, request: &Request) -> Result<impl Iterator<Item = Result<Member>> + use<>> {
         let port = self.port;
-        let token = self.key.as_ref().map(|key| line(&Request::Token(tokens(key)[0])));
+        let token = self.key.as_ref().map(|key| PROTOCOL.encode(&Request::Token(tokens(key)[0])));
         let connect = || {
-            let mut stream =
-                TcpStream::connect_timeout(&(Ipv4Addr::LOCALHOST, port).into(), TIMEOUT)?;
-            stream
-                .set_read_timeout(Some(TIMEOUT).filter(|_| !matches!(request, Request::Watch)))?;
-            stream.write_all(&[token.unwrap_or_default(), line(request)].concat())?;
-            Ok(BufReader::new(stream))
+            let address = (Ipv4Addr::LOCALHOST, port).into();
+            let mut stream = TcpStream::connect_timeout(&address, PROTOCOL.timeout)?;
+            if !matches!(request, Request::Watch) {
+                stream.set_read_timeout(Some(PROTOCOL.timeout))?;
+            }
+            stream.write_all(&[token.unwrap_or_default(), PROTOCOL.encode(request)].concat())?;
+            Ok(Channel::new(stream, Protocol { max_bytes: MAX_REPLY_BYTES, ..PROTOCOL }))
         };
-        let mut reader = connect().map_err(|error: io::Error| {
+        let mut channel = connect().map_err(|error: io::Error| {
             let hint = "`synod gossip join` starts one, and --port names another";
             Failure::new(
                 Exit::Unreachable,
@@ -121,20 +123,16 @@ impl Client {
                 (Exit::Unreachable, "nothing was changed")
             }
         };
-        Ok(std::iter::from_fn(move || {
-            let mut reply = String::new();
-            let read = reader.by_ref().take(MAX_REPLY_BYTES).read_line(&mut reply);
-            match read.ok().and_then(|_| serde_json::from_str(&reply).ok()) {
-                Some(Reply::Member(member)) => Some(Ok(member)),
-                Some(Reply::Done) => None,
-                Some(Reply::Refused(why)) => Some(Err(Failure::new(Exit::NotDone, why))),
-                None => Some(Err(Failure::new(
-                    exit,
-                    format!(
-                        "the process on port {port} stopped answering, or is not a member; {outcome}"
-                    ),
-                ))),
-            }
+        Ok(std::iter::from_fn(move || match channel.receive_blocking() {
+            Ok(Reply::Member(member)) => Some(Ok(member)),
+            Ok(Reply::Done) => None,
+            Ok(Reply::Refused(why)) => Some(Err(Failure::new(Exit::NotDone, why))),
+            Err(_) => Some(Err(Failure::new(
+                exit,
+                format!(
+                    "the process on port {port} stopped answering, or is not a member; {outcome}"
+                ),
+            ))),
         }))
     }
 }

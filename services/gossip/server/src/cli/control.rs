@@ -7,16 +7,17 @@ use std::time::Duration;
 use crate::{KeyFile, Member, Mesh};
 use serde::{Deserialize, Serialize};
 use synod_cli::backlog::WARN_AFTER;
-use synod_tls::{DENIED, PlainAccess, Source};
-use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::tcp::WriteHalf;
+use synod_net::control::{Channel, Encoding, Protocol, check_user};
+use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
-/// Timeout on either side for an expected line.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
-/// Room for the largest fact with every byte escaped.
-const MAX_REQUEST_BYTES: u64 = 8192;
+pub(crate) const PROTOCOL: Protocol = Protocol {
+    encoding: Encoding::JsonLines,
+    // Room for a request with the largest fact, every byte escaped.
+    max_bytes: 8192,
+    timeout: Duration::from_secs(5),
+};
 const MAX_CONNECTIONS: usize = 256;
 
 #[derive(Serialize, Deserialize)]
@@ -42,26 +43,9 @@ pub(crate) enum Reply {
     Refused(String),
 }
 
-pub(crate) fn line(value: &impl Serialize) -> Vec<u8> {
-    let mut line = serde_json::to_vec(value).expect("requests and replies have only text as keys");
-    line.push(b'\n');
-    line
-}
-
 /// The tokens that prove knowledge of a key, that of the active key first. They do not reveal it.
 pub(crate) fn tokens(key: &KeyFile) -> Vec<[u8; 32]> {
     key.derive("gossip control")
-}
-
-/// Refuses other users of the machine, even if they have the group's key.
-fn check_user(stream: &TcpStream) -> io::Result<()> {
-    PlainAccess::current().admit(|| Source::of(stream)).map_err(|stranger| {
-        io::Error::other(format!(
-            "{DENIED}: the member serves only its own user and root, and the caller is {}; start \
-             it with --local-users or --insecure; nothing was changed",
-            stranger.0
-        ))
-    })
 }
 
 /// A closed group requires its key here too.
@@ -90,12 +74,13 @@ pub(crate) async fn serve(
 ) {
     let connections = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     loop {
-        let (mut stream, _) = synod_net::accept(&listener).await;
+        let (stream, _) = synod_net::accept(&listener).await;
         let (mesh, permit) = (mesh.clone(), Arc::clone(&connections).try_acquire_owned());
         let key = key.clone();
         tokio::spawn(async move {
+            let mut channel = Channel::new(stream, PROTOCOL);
             let answered = match &permit {
-                Ok(_) => answer(&mut stream, &mesh, key.as_ref(), stall_timeout).await,
+                Ok(_) => answer(&mut channel, &mesh, key.as_ref(), stall_timeout).await,
                 Err(_) => Err(io::Error::other(format!(
                     "{MAX_CONNECTIONS} commands are connected already; try again"
                 ))),
@@ -103,32 +88,24 @@ pub(crate) async fn serve(
             let last =
                 answered.map_or_else(|error| Reply::Refused(error.to_string()), |()| Reply::Done);
             // The client may have gone, or may not be reading.
-            tokio::time::timeout(TIMEOUT, stream.write_all(&line(&last))).await.ok();
+            channel.send(&last).await.ok();
         });
     }
 }
 
-async fn read_request(reader: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Request> {
-    let mut line = String::new();
-    tokio::time::timeout(TIMEOUT, reader.read_line(&mut line)).await??;
-    Ok(serde_json::from_str(&line)?)
-}
-
 async fn answer(
-    stream: &mut TcpStream,
+    channel: &mut Channel<TcpStream>,
     mesh: &Mesh,
     key: Option<&KeyFile>,
     stall_timeout: Option<Duration>,
 ) -> io::Result<()> {
-    // The refusal follows the request, because closing with unread input would reset the connection.
-    let admitted = check_user(stream);
-    let (reader, mut writer) = stream.split();
-    let mut reader = BufReader::new(reader.take(MAX_REQUEST_BYTES));
-    let (token, request) = match read_request(&mut reader).await? {
-        Request::Token(token) => (Some(token), read_request(&mut reader).await?),
+    // Other users of the machine are refused even if they have the group's key.
+    let admitted = check_user(channel.stream_mut(), "the member");
+    let (token, request) = match channel.receive_due().await? {
+        Request::Token(token) => (Some(token), channel.receive_due().await?),
         request => (None, request),
     };
-    admitted?;
+    admitted.map_err(|refusal| io::Error::other(format!("{refusal}; nothing was changed")))?;
     check_token(key, token)?;
 
     match request {
@@ -144,11 +121,11 @@ async fn answer(
                 members.find(|member| member.address == mesh.address() && member.health.is_live());
             mesh.unset(key).await.map_err(io::Error::other)?;
             let Some(own) = own else { return Ok(()) };
-            writer.write_all(&line(&Reply::Member(own))).await
+            channel.send(&Reply::Member(own)).await
         }
         Request::Members => {
             for member in mesh.members().await.map_err(io::Error::other)? {
-                send(&mut writer, member, stall_timeout).await?;
+                send(channel.stream_mut(), member, stall_timeout).await?;
             }
             Ok(())
         }
@@ -157,9 +134,9 @@ async fn answer(
             loop {
                 let member = tokio::select! {
                     member = watch.next() => member.map_err(io::Error::other)?,
-                    _ = reader.read_u8() => return Ok(()),
+                    () = channel.closed() => return Ok(()),
                 };
-                send(&mut writer, member, stall_timeout).await?;
+                send(channel.stream_mut(), member, stall_timeout).await?;
             }
         }
     }
@@ -167,11 +144,11 @@ async fn answer(
 
 /// Sends a member to a command. Names a command that takes nothing, and fails after `stall_timeout`.
 async fn send(
-    writer: &mut WriteHalf<'_>,
+    writer: &mut TcpStream,
     member: Member,
     stall_timeout: Option<Duration>,
 ) -> io::Result<()> {
-    let line = line(&Reply::Member(member));
+    let line = PROTOCOL.encode(&Reply::Member(member));
     let mut rest = &line[..];
     let mut stalled = Duration::ZERO;
     while !rest.is_empty() {
@@ -213,7 +190,7 @@ mod tests {
 
         let timeout = Some(Duration::from_millis(50));
         let error = loop {
-            if let Err(error) = send(&mut stream.split().1, member.clone(), timeout).await {
+            if let Err(error) = send(&mut stream, member.clone(), timeout).await {
                 break error;
             }
         };

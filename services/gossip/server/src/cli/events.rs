@@ -46,7 +46,8 @@ impl Event {
             #[serde(flatten)]
             member: &'a Member,
         }
-        crate::cli::control::line(&Line { event: self.kind.name(), member: &self.member })
+        crate::cli::control::PROTOCOL
+            .encode(&Line { event: self.kind.name(), member: &self.member })
     }
 }
 

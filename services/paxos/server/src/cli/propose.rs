@@ -1,15 +1,18 @@
 //! `synod paxos propose`: hands a value to a node, and shows what that node does with it.
 
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use crate::Value;
-use crate::console::{Answer, Conversation, Question, ask_any};
+use crate::console::{Answer, Question, ask_any};
 use crate::seen::value_json;
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::print_json;
 use synod_cli::{note, outln};
 use synod_engine::NodeId;
+use synod_net::control::Channel;
+use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use super::{ProposeArgs, unreachable};
@@ -24,11 +27,11 @@ pub(super) async fn run(args: ProposeArgs) -> Result<Exit> {
         None => peers.addresses,
     };
     let value = Value(args.value.clone().into_bytes().into());
-    let (node, conversation) = ask_any(nodes, &Question::Propose(value.clone()))
+    let (node, channel) = ask_any(nodes, &Question::Propose(value.clone()))
         .await
         .map_err(|error| unreachable(&error.to_string()))?;
     let limit = Duration::from_millis(args.timeout_ms);
-    let chosen = match timeout(limit, follow(conversation, args.json)).await {
+    let chosen = match timeout(limit, follow(channel, args.json)).await {
         Ok(chosen) => chosen?,
         Err(_) => {
             let what = format!(
@@ -53,7 +56,7 @@ pub(super) async fn run(args: ProposeArgs) -> Result<Exit> {
 }
 
 /// Prints the node's events until it knows the chosen value.
-async fn follow(mut conversation: Conversation, json: bool) -> Result<Value> {
+async fn follow(mut channel: Channel<TcpStream>, json: bool) -> Result<Value> {
     // The cache of `synod up` has the same default ports. It accepts the request, and never answers.
     let hint = tokio::spawn(async {
         sleep(HINT_DELAY).await;
@@ -65,9 +68,12 @@ async fn follow(mut conversation: Conversation, json: bool) -> Result<Value> {
 
     let mut since = None;
     loop {
-        let answer = conversation.receive().await.map_err(lost)?;
+        let answer = channel.receive().await.map_err(|error| match error.kind() {
+            ErrorKind::UnexpectedEof => lost("it closed the connection"),
+            _ => lost(error),
+        })?;
         hint.abort();
-        match answer.ok_or_else(|| lost("it closed the connection"))? {
+        match answer {
             Answer::Seen(seen) => {
                 let since = *since.get_or_insert(seen.at_us);
                 if json { print_json(&seen.json()) } else { outln!("{}", seen.line(since)) }
