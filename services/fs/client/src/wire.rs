@@ -9,7 +9,7 @@
 //! are compact, and a change of them needs a new version.
 
 pub(crate) mod connection;
-mod v0_1_6;
+mod release_0_1_6;
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::Range;
@@ -33,7 +33,7 @@ pub const ROUTE: &str = "/fs/connect";
 /// The name of the upgraded protocol. Its version is in the hello.
 pub const PROTOCOL: &str = "synod-fs/1";
 /// Version 1 has added [`Request::InSession`] and [`Declined::Denied`].
-pub const HELLO: Hello = Hello { oldest: v0_1_6::VERSION, newest: Version(1) };
+pub const HELLO: Hello = Hello { oldest: release_0_1_6::VERSION, newest: Version(1) };
 /// Idle time after which a node closes a connection.
 pub const IDLE: Duration = Duration::from_secs(30);
 /// Timeout for a chunk server to serve a read or receive a push. Callers further up a chain allow

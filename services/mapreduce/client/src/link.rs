@@ -3,7 +3,7 @@
 //! Request and response carry a [`HELLO`]. Reports and orders travel at every step of a job, and are
 //! compact, so a change of them needs a new version. All other messages are [`named`].
 
-mod v0_1_6;
+mod release_0_1_6;
 
 use std::io;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 pub const ROUTE: &str = "/jobs/link";
 /// The name of the upgraded protocol. Its version is in the hello.
 pub const PROTOCOL: &str = "synod-jobs/1";
-pub const HELLO: Hello = Hello { oldest: v0_1_6::VERSION, newest: Version(1) };
+pub const HELLO: Hello = Hello { oldest: release_0_1_6::VERSION, newest: Version(1) };
 /// The header that says whether the worker isolates programs: `true` or `false`. A worker without it
 /// would ignore a job's trust, and is refused.
 pub const ISOLATES: HeaderName = HeaderName::from_static("synod-isolates");
@@ -66,7 +66,7 @@ pub trait Direction: Sized {
 impl Direction for Up {
     fn write(&self, version: Version, out: &mut Vec<u8>) {
         match self {
-            _ if version == v0_1_6::VERSION => v0_1_6::write_up(self, out),
+            _ if version == release_0_1_6::VERSION => release_0_1_6::write_up(self, out),
             Self::Report(report) => frame::write(COMPACT, 0, out, |out| encode(report, out)),
             _ => frame::write(NAMED, 0, out, |out| named::encode(self, out)),
         }
@@ -74,7 +74,7 @@ impl Direction for Up {
 
     fn read(version: Version, frame: &Frame) -> io::Result<Self> {
         match frame.kind {
-            _ if version == v0_1_6::VERSION => v0_1_6::read_up(frame),
+            _ if version == release_0_1_6::VERSION => release_0_1_6::read_up(frame),
             COMPACT => decode(&frame.payload).map(Self::Report).map_err(io::Error::other),
             _ => named::decode(&frame.payload).map_err(io::Error::other),
         }
@@ -84,7 +84,7 @@ impl Direction for Up {
 impl Direction for Down {
     fn write(&self, version: Version, out: &mut Vec<u8>) {
         match self {
-            _ if version == v0_1_6::VERSION => v0_1_6::write_down(self, out),
+            _ if version == release_0_1_6::VERSION => release_0_1_6::write_down(self, out),
             Self::Orders(orders) => frame::write(COMPACT, 0, out, |out| encode(orders, out)),
             _ => frame::write(NAMED, 0, out, |out| named::encode(self, out)),
         }
@@ -92,7 +92,7 @@ impl Direction for Down {
 
     fn read(version: Version, frame: &Frame) -> io::Result<Self> {
         match frame.kind {
-            _ if version == v0_1_6::VERSION => v0_1_6::read_down(frame),
+            _ if version == release_0_1_6::VERSION => release_0_1_6::read_down(frame),
             COMPACT => decode(&frame.payload).map(Self::Orders).map_err(io::Error::other),
             _ => named::decode(&frame.payload).map_err(io::Error::other),
         }

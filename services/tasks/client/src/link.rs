@@ -4,7 +4,7 @@
 //! Request and response carry a [`HELLO`]. The frequent messages of the master and the agent, and the pieces of logs,
 //! are compact, so a change of them needs a new version. All other messages are [`named`].
 
-mod v0_1_6;
+mod release_0_1_6;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,14 +25,14 @@ use synod_tasks_core::{ContainerId, ToAgent, ToMaster};
 use synod_tls::{PlainAccess, Stream};
 use tokio::io::{ReadHalf, WriteHalf};
 
-pub use self::v0_1_6::is_older_agent;
+pub use self::release_0_1_6::is_older_agent;
 use crate::http::{Masters, body};
 
 /// The path to which agents connect.
 pub const ROUTE: &str = "/tasks/link";
 /// The name of the upgraded protocol. Its version is in the hello.
 pub const PROTOCOL: &str = "synod-tasks/1";
-pub const HELLO: Hello = Hello { oldest: v0_1_6::VERSION, newest: Version(1) };
+pub const HELLO: Hello = Hello { oldest: release_0_1_6::VERSION, newest: Version(1) };
 const MAX_FRAME_BYTES: usize = 32 << 20;
 
 // The kinds of frames. A compact variant has a kind of its own, and serde skips it.
@@ -84,7 +84,7 @@ pub trait Direction: Sized {
 impl Direction for Up {
     fn write(&self, version: Version, out: &mut Vec<u8>) {
         match self {
-            _ if version == v0_1_6::VERSION => v0_1_6::write_up(self, out),
+            _ if version == release_0_1_6::VERSION => release_0_1_6::write_up(self, out),
             Self::Message(message) => write_compact(MESSAGE, message, out),
             Self::Piece(number, piece) => write_compact(PIECE, &(number, piece), out),
             _ => frame::write(NAMED, 0, out, |out| named::encode(self, out)),
@@ -93,7 +93,7 @@ impl Direction for Up {
 
     fn read(version: Version, frame: &Frame) -> io::Result<Self> {
         let compact = match frame.kind {
-            _ if version == v0_1_6::VERSION => return v0_1_6::read_up(frame),
+            _ if version == release_0_1_6::VERSION => return release_0_1_6::read_up(frame),
             MESSAGE => decode(&frame.payload).map(Self::Message),
             PIECE => decode(&frame.payload).map(|(number, piece)| Self::Piece(number, piece)),
             _ => return named::decode(&frame.payload).map_err(io::Error::other),
@@ -105,7 +105,7 @@ impl Direction for Up {
 impl Direction for Down {
     fn write(&self, version: Version, out: &mut Vec<u8>) {
         match self {
-            _ if version == v0_1_6::VERSION => v0_1_6::write_down(self, out),
+            _ if version == release_0_1_6::VERSION => release_0_1_6::write_down(self, out),
             Self::Message(message) => write_compact(MESSAGE, message, out),
             _ => frame::write(NAMED, 0, out, |out| named::encode(self, out)),
         }
@@ -113,7 +113,7 @@ impl Direction for Down {
 
     fn read(version: Version, frame: &Frame) -> io::Result<Self> {
         match frame.kind {
-            _ if version == v0_1_6::VERSION => v0_1_6::read_down(frame),
+            _ if version == release_0_1_6::VERSION => release_0_1_6::read_down(frame),
             MESSAGE => decode(&frame.payload).map(Self::Message).map_err(io::Error::other),
             _ => named::decode(&frame.payload).map_err(io::Error::other),
         }
@@ -177,7 +177,7 @@ pub fn halves(link: Framed<Stream>, version: Version) -> (Reader, Writer) {
 /// # Errors
 /// If no master is found, or the master does not accept agents.
 pub async fn connect(masters: &mut Masters) -> io::Result<((Reader, Writer), Option<u64>)> {
-    let route = format!("{ROUTE}?{}", v0_1_6::QUERY);
+    let route = format!("{ROUTE}?{}", release_0_1_6::QUERY);
     let answer = masters.send(&Request::post(&route, "").upgrade(PROTOCOL).hello(HELLO)).await?;
     // When this link ends, the next attempt should try other nodes first.
     masters.forget_leader();

@@ -17,7 +17,7 @@ use synod_net::{Framed, Outcome, named};
 use synod_tls::{Connector, Denial, Stream};
 use tokio::io::AsyncReadExt;
 
-use super::{Declined, HELLO, OTHER_FOUNDING, PROTOCOL, ROUTE, Request, Welcome, v0_1_6};
+use super::{Declined, HELLO, OTHER_FOUNDING, PROTOCOL, ROUTE, Request, Welcome, release_0_1_6};
 
 /// Enough for a full page of the longest paths.
 const MAX_MESSAGE_BYTES: usize = 8 << 20;
@@ -80,15 +80,15 @@ impl Connection {
     }
 
     pub async fn send_welcome(&mut self, welcome: &Welcome) -> io::Result<()> {
-        if self.version == v0_1_6::VERSION {
-            return self.send(&v0_1_6::Greeting::from(welcome)).await;
+        if self.version == release_0_1_6::VERSION {
+            return self.send(&release_0_1_6::Greeting::from(welcome)).await;
         }
         self.send_bytes(&frame_with(|out| named::encode(welcome, out))).await
     }
 
     pub async fn receive_welcome(&mut self) -> io::Result<Welcome> {
-        if self.version == v0_1_6::VERSION {
-            return self.receive::<v0_1_6::Greeting>().await.map(Welcome::from);
+        if self.version == release_0_1_6::VERSION {
+            return self.receive::<release_0_1_6::Greeting>().await.map(Welcome::from);
         }
         named::decode(&self.receive_body().await?).map_err(io::Error::other)
     }
@@ -124,10 +124,10 @@ impl Connection {
         session: Option<SessionId>,
         request: &Request,
     ) -> io::Result<Result<T, Declined>> {
-        if self.version == v0_1_6::VERSION {
+        if self.version == release_0_1_6::VERSION {
             // The node would not read `InSession`. A cluster with such a node fences no session.
             let reply: Result<T, Declined> = self.call(request).await?;
-            return Ok(reply.map_err(v0_1_6::from_node));
+            return Ok(reply.map_err(release_0_1_6::from_node));
         }
         let Some(session) = session else { return self.call(request).await };
         let frames = [&Request::InSession(session), request].map(Self::frame);
@@ -140,8 +140,8 @@ impl Connection {
         &mut self,
         mut reply: Result<Response, Declined>,
     ) -> io::Result<()> {
-        if self.version == v0_1_6::VERSION {
-            reply = reply.map_err(v0_1_6::for_client);
+        if self.version == release_0_1_6::VERSION {
+            reply = reply.map_err(release_0_1_6::for_client);
         }
         self.send(&reply).await
     }

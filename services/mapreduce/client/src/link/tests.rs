@@ -9,12 +9,12 @@ use super::*;
 
 /// Checks that `message` survives both versions, and that 0.1.6 writes it with this payload.
 fn check<T: Direction + Debug>(message: &T, old_payload: &[u8]) {
-    for version in [v0_1_6::VERSION, HELLO.newest] {
+    for version in [release_0_1_6::VERSION, HELLO.newest] {
         let mut bytes = Vec::new();
         message.write(version, &mut bytes);
         let frame = frame::read(&mut bytes[..].into(), MAX_FRAME_BYTES).unwrap().unwrap();
         assert_eq!(format!("{:?}", T::read(version, &frame).unwrap()), format!("{message:?}"));
-        if version == v0_1_6::VERSION {
+        if version == release_0_1_6::VERSION {
             assert_eq!((frame.kind, &frame.payload[..]), (0, old_payload), "{message:?}");
         }
     }

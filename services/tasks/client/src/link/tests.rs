@@ -9,12 +9,12 @@ use super::*;
 
 /// Checks that `message` survives both versions, and that 0.1.6 writes it with this kind and payload.
 fn check<T: Direction + Debug>(message: &T, old_kind: u8, old_payload: &[u8]) {
-    for version in [v0_1_6::VERSION, HELLO.newest] {
+    for version in [release_0_1_6::VERSION, HELLO.newest] {
         let mut bytes = Vec::new();
         message.write(version, &mut bytes);
         let frame = frame::read(&mut bytes[..].into(), MAX_FRAME_BYTES).unwrap().unwrap();
         assert_eq!(format!("{:?}", T::read(version, &frame).unwrap()), format!("{message:?}"));
-        if version == v0_1_6::VERSION {
+        if version == release_0_1_6::VERSION {
             assert_eq!((frame.kind, &frame.payload[..]), (old_kind, old_payload), "{message:?}");
         }
     }
@@ -55,8 +55,8 @@ fn a_named_frame_may_have_a_field_of_a_later_release() {
 #[test]
 fn an_agent_without_a_hello_needs_the_parameter_of_0_1_6() {
     let is_older = |version, uri: &str| is_older_agent(version, &uri.parse().unwrap());
-    assert!(is_older(v0_1_6::VERSION, "/tasks/link?follows=masters"));
-    assert!(!is_older(v0_1_6::VERSION, "/tasks/link?follows=masters&proxy_protocol=1"));
+    assert!(is_older(release_0_1_6::VERSION, "/tasks/link?follows=masters"));
+    assert!(!is_older(release_0_1_6::VERSION, "/tasks/link?follows=masters&proxy_protocol=1"));
     assert!(!is_older(HELLO.newest, "/tasks/link"));
 }
 
