@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
-use synod_engine::Sound;
 use synod_error::{Context, ErrorMessage};
 use synod_io::file::write_durably;
 use synod_io::random;
@@ -92,7 +91,7 @@ pub async fn serve(placement: Placement, stop: impl Future<Output = ()>) -> io::
     let mut info = config.info(&placement, &cgroups)?;
     let confirmer = Confirmer::open(&home, &mut info, config.agent.confirm_port)?;
     let info = Arc::new(info);
-    let agent = Agent::new(Sound, info.clone(), records, random::u64(), now_ms());
+    let agent = Agent::new(info.clone(), records, random::u64(), now_ms());
     let listen = config.listen(&info.hostname);
     let forwarder = Forwarder::start(listen, confirmer, agent.holders(), &placement)?;
     tracing::info!(agent = %agent.id(), pid = std::process::id(), resources = %info.resources, enforces = &*info.isolation, "the agent runs");

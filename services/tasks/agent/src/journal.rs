@@ -83,7 +83,6 @@ impl Journal {
 
 #[cfg(test)]
 mod tests {
-    use synod_engine::Sound;
     use synod_tasks_core::agent::Agent;
     use synod_tasks_core::{AgentInfo, Resources};
 
@@ -92,7 +91,7 @@ mod tests {
     fn agent(records: Vec<Record>, seed: u64) -> Agent {
         let (resources, attributes) = (Resources::default(), [].into());
         let info = AgentInfo { hostname: "a".into(), resources, attributes, isolation: "".into() };
-        Agent::new(Sound, info.into(), records, seed, 0)
+        Agent::new(info.into(), records, seed, 0)
     }
 
     /// Starts an agent on this journal and returns its id.

@@ -14,7 +14,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::mem::take;
 
-use synod_engine::{Random, Sound};
+use synod_engine::{Random, Without};
 
 use crate::{
     AgentId, AgentInfo, Container, ContainerId, ExecutorId, ExecutorKind, FrameworkId, Launch,
@@ -98,8 +98,8 @@ pub enum Effect {
 
 /// The agent's state machine, which manages the tasks of one machine.
 #[derive(Clone)]
-pub struct Agent<R = Sound> {
-    rules: R,
+pub struct Agent {
+    rules: Without,
     info: Arc<AgentInfo>,
     random: Random,
     now_ms: u64,
@@ -121,10 +121,15 @@ pub struct Agent<R = Sound> {
     effects: Vec<Effect>,
 }
 
-impl<R: Rules> Agent<R> {
+impl Agent {
     /// The agent whose journal holds `records`. `seed` must differ from start to start.
-    pub fn new(
-        rules: R,
+    pub fn new(info: Arc<AgentInfo>, records: Vec<Record>, seed: u64, now_ms: u64) -> Self {
+        Self::with_rules(Without::default(), info, records, seed, now_ms)
+    }
+
+    /// An agent with rules disabled, for simulations and tests.
+    pub fn with_rules(
+        rules: Without,
         info: Arc<AgentInfo>,
         records: Vec<Record>,
         seed: u64,

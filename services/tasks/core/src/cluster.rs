@@ -1,5 +1,42 @@
 //! The master's view of the cluster. A clone shares almost all data with the original, so a reader
 //! takes a clone and delays the master by only microseconds.
+//!
+//! The view is composed of parts. Anyone can read a part as a map, but only the part's own methods
+//! change it. [`Cluster`] keeps the invariants that span two parts:
+//!
+//! 1. An offer is outstanding at its framework exactly while it is booked at its agent.
+//! 2. The view has the registry's frameworks, and its agents that are not gone.
+//! 3. `total` and `held` are the sums over all agents as they were last counted.
+//! 4. `awaited` is the number of admitted agents that have not registered with this master.
+
+/// Lets readers use a part as the map in its `$field`. There is no `DerefMut`.
+macro_rules! read_as_map {
+    ($Part:ty, $field:tt: $Key:ty => $Value:ty) => {
+        impl core::ops::Deref for $Part {
+            type Target = BTreeMap<$Key, $Value>;
+
+            fn deref(&self) -> &Self::Target {
+                &self.$field
+            }
+        }
+
+        impl<'a> IntoIterator for &'a $Part {
+            type Item = (&'a $Key, &'a $Value);
+            type IntoIter = alloc::collections::btree_map::Iter<'a, $Key, $Value>;
+
+            fn into_iter(self) -> Self::IntoIter {
+                self.$field.iter()
+            }
+        }
+    };
+}
+
+mod agents;
+mod frameworks;
+mod inverse_offers;
+mod offers;
+mod rests;
+mod tasks;
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
@@ -7,127 +44,22 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+pub use agents::{AgentView, Agents};
+pub(crate) use frameworks::Succession;
+pub use frameworks::{FrameworkView, Frameworks};
+pub(crate) use inverse_offers::Downtimes;
+pub use inverse_offers::InverseOffers;
+pub use offers::{Offer, Offers};
+pub use tasks::AgentTasks;
+
 use crate::penalties::Penalties;
 use crate::{
-    Admission, AgentId, AgentInfo, AppName, Container, ContainerId, ExecutorId, FrameworkId,
-    FrameworkInfo, InverseOfferStatus, Link, Nodes, OfferId, Policy, Registry, Report, Resources,
-    Role, Standing, Subscription, TaskKey, Text, Unavailability,
+    Admission, AgentId, App, AppName, ContainerId, ExecutorId, FrameworkId, FrameworkInfo, Nodes,
+    OfferId, Policy, Refusal, Registry, Report, Resources, Role, Standing, TaskKey,
 };
-
-/// Resources of one agent that one framework may use until they are taken back.
-#[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "fields are named after what they hold")]
-pub struct Offer {
-    pub id: OfferId,
-    pub framework: FrameworkId,
-    pub role: Role,
-    pub agent: AgentId,
-    pub agent_info: Arc<AgentInfo>,
-    pub resources: Resources,
-    pub since_ms: u64,
-    /// The framework's executors on the agent.
-    pub executors: Vec<ExecutorId>,
-    /// The agent's scheduled downtime.
-    pub unavailability: Option<Unavailability>,
-}
 
 /// Resource quantities by role and framework.
 pub(crate) type Holdings = BTreeMap<(Role, FrameworkId), Resources>;
-
-/// An agent that is not gone.
-#[derive(Clone, Debug, Default)]
-pub struct AgentView {
-    /// The agent's link, while it is connected.
-    pub link: Option<Link>,
-    /// The session of the latest registration with this master. While it is `None`, the agent's
-    /// tasks are unknown.
-    pub session: Option<(u64, u64)>,
-    /// Whether the agent has missed a ping, or has not registered with this master in that time.
-    pub is_silent: bool,
-    /// The reason why the agent accepts no tasks.
-    pub trouble: Option<Text>,
-    /// All resources of the agent, with reservations.
-    pub total: Resources,
-    /// The resources that are neither used nor offered.
-    pub free: Resources,
-    /// The agent's tasks, until their end is acknowledged.
-    pub tasks: BTreeMap<TaskKey, Report>,
-    /// The agent's executors, except those of commands.
-    pub containers: BTreeMap<ContainerId, Arc<Container>>,
-    /// The outstanding offers of the agent's resources.
-    pub offers: BTreeMap<OfferId, Arc<Offer>>,
-    /// The last time at which a copy of this agent was refused.
-    pub(crate) duplicate_refused_ms: Option<u64>,
-    /// Pending kills with their grace periods. They are sent again when the agent reconnects.
-    pub(crate) kills: BTreeMap<TaskKey, Option<u64>>,
-    /// Tasks of apps that have left the address list, and are killed or will be soon.
-    pub(crate) stopping: BTreeSet<TaskKey>,
-    /// The time since which each healthy task of an app has been reported healthy.
-    pub(crate) healthy_since_ms: BTreeMap<TaskKey, u64>,
-    /// The ports that only their last app may get, each with that app and the end of the rest.
-    pub(crate) resting: BTreeMap<u32, (AppName, u64)>,
-    /// The agent's contribution to the cluster's totals.
-    pub(crate) counted: (Resources, Holdings),
-}
-
-impl AgentView {
-    /// The free resources that `role` may use, without the ports that rest for another app than `app`.
-    pub(crate) fn free_for(&self, role: &Role, app: Option<&AppName>) -> Resources {
-        let mut usable = self.free.usable_by(role);
-        let of_others = self.resting.iter().filter(|(_, (owner, _))| Some(owner) != app);
-        usable.remove_ports(of_others.map(|(port, _)| *port));
-        usable
-    }
-
-    /// The resources used by tasks and executors, with their role and framework.
-    pub fn uses(&self) -> impl Iterator<Item = (&Role, &FrameworkId, &Resources)> {
-        let tasks =
-            self.tasks.values().filter(|report| report.is_live()).map(|report| &*report.task);
-        let tasks = tasks.map(|task| (&task.role, &task.key.0, &task.resources));
-        tasks.chain(self.containers.values().map(|container| {
-            (&container.role, &container.framework, &container.executor.resources)
-        }))
-    }
-
-    /// The resources that are used or offered.
-    pub(crate) fn claims(&self) -> impl Iterator<Item = (&Role, &FrameworkId, &Resources)> {
-        self.uses().chain(
-            self.offers.values().map(|offer| (&offer.role, &offer.framework, &offer.resources)),
-        )
-    }
-}
-
-/// A framework that is not removed.
-#[derive(Clone, Debug, Default)]
-pub struct FrameworkView {
-    /// The stream of the framework's scheduler.
-    pub link: Option<Link>,
-    /// Standby schedulers, in order of takeover.
-    pub standbys: VecDeque<(Link, Subscription)>,
-    /// Roles for which the framework wants no offers.
-    pub suppressed: BTreeSet<Role>,
-    /// The framework's offers, each with its agent.
-    pub offers: BTreeMap<OfferId, AgentId>,
-    /// Declined resources, each with the expiry time of the filter.
-    pub(crate) filters: BTreeMap<(AgentId, Role), (u64, Resources)>,
-    /// Whether the framework let an offer expire and has answered none since. If so, it is served
-    /// last, one offer at a time.
-    pub(crate) is_unresponsive: bool,
-    /// Orders frameworks with equal shares: the least recently served comes first.
-    pub(crate) served: u64,
-    /// The time of the first subscription with this master.
-    pub subscribed_ms: Option<u64>,
-    /// The inverse offers for the agents of scheduled machines.
-    pub inverse_offers: BTreeMap<AgentId, InverseOfferStatus>,
-}
-
-impl FrameworkView {
-    /// Whether this master knows the framework only from the registry.
-    #[must_use]
-    pub fn is_recovered(&self) -> bool {
-        self.subscribed_ms.is_none()
-    }
-}
 
 /// The master's view of the cluster.
 #[derive(Clone, Debug)]
@@ -143,9 +75,9 @@ pub struct Cluster {
     /// The nodes of the cluster.
     pub nodes: Arc<Nodes>,
     /// The master's view of each agent.
-    pub agents: BTreeMap<AgentId, Arc<AgentView>>,
+    pub agents: Agents,
     /// The frameworks, without the built-in one.
-    pub frameworks: BTreeMap<FrameworkId, Arc<FrameworkView>>,
+    pub frameworks: Frameworks,
     /// The latest tasks that ended under this master, the last one first.
     pub ended: Arc<VecDeque<(AgentId, Report)>>,
     /// The quantities of all connected agents.
@@ -155,10 +87,40 @@ pub struct Cluster {
     /// Number of agents that have neither registered with this master nor been found unreachable.
     pub awaited: usize,
     /// The machines that each app avoids.
-    pub(crate) penalties: BTreeMap<AppName, Arc<Penalties>>,
+    pub(crate) penalties: Penalties,
 }
 
 impl Cluster {
+    /// The view of a master that starts at `now_ms`. No agent or scheduler is connected, and no
+    /// task is known.
+    pub(crate) fn new(registry: Arc<Registry>, policy: Policy, now_ms: u64) -> Self {
+        let mut agents = Agents::default();
+        let mut awaited = 0;
+        for (id, admission) in &registry.agents {
+            if admission.standing != Standing::Gone {
+                agents.add(id);
+            }
+            awaited += usize::from(admission.standing == Standing::Admitted);
+        }
+
+        let mut frameworks = Frameworks::default();
+        registry.frameworks.keys().for_each(|id| frameworks.add(id));
+        Self {
+            now_ms,
+            since_ms: now_ms,
+            policy,
+            registry,
+            nodes: Arc::default(),
+            agents,
+            frameworks,
+            ended: Arc::default(),
+            total: Resources::default(),
+            held: Holdings::new(),
+            awaited,
+            penalties: Penalties::default(),
+        }
+    }
+
     /// The registry entry of one of [`agents`](Self::agents).
     #[must_use]
     pub fn admission(&self, agent: &AgentId) -> &Arc<Admission> {
@@ -171,10 +133,74 @@ impl Cluster {
         &self.registry.frameworks[framework]
     }
 
+    pub(crate) fn app(&self, name: &AppName) -> Result<&App, Refusal> {
+        let app = self.registry.apps.get(name);
+        app.map(|app| &**app).ok_or_else(|| Refusal::Unknown(format!("there is no app {name}")))
+    }
+
+    pub(crate) fn report_at(&self, agent: &AgentId, key: &TaskKey) -> Option<&Report> {
+        self.agents.get(agent)?.tasks.get(key)
+    }
+
+    /// The container in which an executor runs.
+    pub(crate) fn container(
+        &self,
+        agent: &AgentId,
+        framework: &FrameworkId,
+        executor: &ExecutorId,
+    ) -> Option<ContainerId> {
+        let mut containers = self.agents.get(agent)?.containers.values();
+        containers
+            .find(|container| {
+                container.framework == *framework && container.executor.id == *executor
+            })
+            .map(|container| container.id)
+    }
+
     /// Whether this agent may still bring tasks that this master does not know.
     pub(crate) fn awaits(&self, agent: &AgentId) -> bool {
         self.agents.get(agent).is_some_and(|view| view.session.is_none())
             && self.admission(agent).standing == Standing::Admitted
+    }
+
+    /// Must precede the registration of an agent, and any change of its standing.
+    pub(crate) fn stop_awaiting(&mut self, agent: &AgentId) {
+        self.awaited -= usize::from(self.awaits(agent));
+    }
+
+    /// Counts the free resources of an agent again, and corrects the cluster's sums.
+    pub(crate) fn count(&mut self, id: &AgentId) {
+        let ((old_total, old_held), (total, held)) =
+            self.agents.count(id, &self.registry.agents[id]);
+        self.total.add(total);
+        for (holder, resources) in held {
+            self.held.entry(holder.clone()).or_default().add(resources);
+        }
+
+        self.total.subtract(&old_total);
+        for (holder, less) in old_held {
+            let rest = self.held.remove(&holder).unwrap_or_default().without(&less);
+            if !rest.is_empty() {
+                self.held.insert(holder, rest);
+            }
+        }
+    }
+
+    /// `grant` is the number of the offer among all that this master has made.
+    pub(crate) fn add_offer(&mut self, offer: &Arc<Offer>, grant: u64) {
+        self.frameworks.offers_mut(&offer.framework).add(offer, grant);
+        self.agents.book(offer.clone());
+    }
+
+    /// Removes an offer, if this framework holds it.
+    pub(crate) fn remove_offer(&mut self, id: &FrameworkId, offer: &OfferId) -> Option<Arc<Offer>> {
+        let agent = self.frameworks.offers_mut(id).remove(offer)?;
+        Some(self.agents.release(&agent, offer))
+    }
+
+    pub(crate) fn offers_of(&self, id: &FrameworkId) -> Vec<Arc<Offer>> {
+        let offers = self.frameworks[id].offers.iter();
+        offers.map(|(offer, agent)| self.agents[agent].offers[offer].clone()).collect()
     }
 
     /// The quantities that a role holds.
@@ -208,7 +234,7 @@ impl Cluster {
         named.chain(quotas.keys()).chain(self.held.keys().map(|(role, _)| role)).collect()
     }
 
-    /// Checks invariant 1.
+    /// Checks invariant 1 of the crate.
     ///
     /// # Errors
     /// Names the agent on which a resource is allocated twice.
@@ -220,5 +246,30 @@ impl Cluster {
             }
         }
         Ok(())
+    }
+
+    pub(crate) fn assert_invariants(&self) {
+        self.agents.assert_invariants();
+        self.frameworks.assert_invariants();
+        self.penalties.assert_invariants();
+
+        let outstanding = self.frameworks.keys().flat_map(|id| self.offers_of(id));
+        let booked: usize = self.agents.values().map(|agent| agent.offers.len()).sum();
+        assert_eq!(outstanding.count(), booked, "an offer is at its framework and its agent");
+
+        let entries = self.registry.agents.iter();
+        let present = entries.filter(|(_, admission)| admission.standing != Standing::Gone);
+        assert!(present.map(|(id, _)| id).eq(self.agents.keys()), "the agents are on record");
+        let recorded = self.registry.frameworks.keys();
+        assert!(recorded.eq(self.frameworks.keys()), "the frameworks are on record");
+
+        let (total, held) = self.agents.counted();
+        assert_eq!(total, self.total, "the total is the sum over the agents");
+        let is_used = |(_, resources): &(_, &Resources)| !resources.is_empty();
+        let is_sum = held.iter().filter(is_used).eq(self.held.iter().filter(is_used));
+        assert!(is_sum, "the holdings are the sum over the agents");
+
+        let awaited = self.agents.keys().filter(|id| self.awaits(id));
+        assert_eq!(awaited.count(), self.awaited, "the awaited agents are counted");
     }
 }

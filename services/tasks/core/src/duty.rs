@@ -17,13 +17,13 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_codec::{Malformed, decode, encode};
 use synod_consensus::{Epoch, Index, RestoreError, StateMachine};
-use synod_engine::{Instant, Sound};
+use synod_engine::{Instant, Without};
 use synod_replica::{Duties, InteractiveDuties, Orders};
 
 use crate::master::{Input, Master, Output};
 use crate::options::Extras;
 use crate::registry::{AllExtras, AllKept, AllLimits, Change, Extension};
-use crate::{App, Cluster, FileCommand, FileStore, Link, PieceStorage, Registry, Rules};
+use crate::{App, Cluster, FileCommand, FileStore, Link, PieceStorage, Registry};
 
 const CHUNK_BYTES: usize = 256 << 10;
 
@@ -66,9 +66,9 @@ impl Command {
 
 /// One node's copy of the registry.
 #[derive(Clone, Debug)]
-pub struct Replicated<R = Sound> {
+pub struct Replicated {
     pub(crate) policy: Policy,
-    pub(crate) rules: R,
+    rules: Without,
     pub(crate) epoch: Epoch,
     /// The last proposal that was applied.
     pub(crate) mark: Mark,
@@ -76,11 +76,21 @@ pub struct Replicated<R = Sound> {
     files: Arc<FileStore>,
 }
 
-impl<R> Replicated<R> {
+impl Replicated {
     /// Creates an empty registry.
-    pub fn new(policy: Policy, rules: R) -> Self {
+    pub fn new(policy: Policy) -> Self {
+        let rules = Without::default();
         let (registry, files) = Default::default();
         Self { policy, rules, epoch: Epoch::default(), mark: (0, 0), registry, files }
+    }
+
+    /// Disables rules of the master, for simulations and tests.
+    pub fn with_rules(self, rules: Without) -> Self {
+        Self { rules, ..self }
+    }
+
+    pub(crate) fn rules(&self) -> Without {
+        self.rules
     }
 
     /// Keeps the contents of submitted files in `storage`, instead of in memory. The state must be empty.
@@ -141,11 +151,11 @@ impl<R> Replicated<R> {
 
 impl Default for Replicated {
     fn default() -> Self {
-        Self::new(Policy::default(), Sound)
+        Self::new(Policy::default())
     }
 }
 
-impl<R: Rules> StateMachine for Replicated<R> {
+impl StateMachine for Replicated {
     type Response = ();
     /// A query only shows whether the node keeps up. Requests go to the [`Duty`].
     type Query = ();
@@ -263,8 +273,8 @@ pub enum DutyInput {
 
 /// The leader's duties, which run the master. When a run of the duties ends, the server must close
 /// all links.
-pub struct Duty<R = Sound> {
-    master: Option<Master<R>>,
+pub struct Duty {
+    master: Option<Master>,
     /// The master's start on the monotonic clock, and in milliseconds since 1970.
     started: Option<(Instant, u64)>,
     /// See [`DutyInput::EarlierClocks`].
@@ -275,16 +285,23 @@ pub struct Duty<R = Sound> {
     timer_ms: Option<u64>,
 }
 
-impl<R: Rules> Duty<R> {
+impl Duty {
     /// The master's view, for simulations. Unlike the answer to [`Input::Look`], it may show
     /// changes that are not committed, and it may be that of a deposed leader.
     #[must_use]
     pub fn cluster(&self) -> Option<&Cluster> {
         self.master.as_ref().map(Master::cluster)
     }
+
+    /// Checks the invariants of the master's parts, for simulations. This reads all tasks.
+    pub fn assert_invariants(&self) {
+        if let Some(master) = &self.master {
+            master.assert_invariants();
+        }
+    }
 }
 
-impl<R: Rules> Duties<Replicated<R>> for Duty<R> {
+impl Duties<Replicated> for Duty {
     /// The only timer causes a flush, in which the master checks its deadlines.
     type Timer = ();
 
@@ -292,11 +309,11 @@ impl<R: Rules> Duties<Replicated<R>> for Duty<R> {
         Some(Command::Begin(epoch).encoded())
     }
 
-    fn has_begun(state: &Replicated<R>, epoch: Epoch) -> bool {
+    fn has_begun(state: &Replicated, epoch: Epoch) -> bool {
         state.epoch == epoch
     }
 
-    fn start(_: &Replicated<R>, _: &mut Orders<()>) -> Self {
+    fn start(_: &Replicated, _: &mut Orders<()>) -> Self {
         Self {
             master: None,
             started: None,
@@ -308,19 +325,19 @@ impl<R: Rules> Duties<Replicated<R>> for Duty<R> {
 
     fn applied(&mut self, (): &(), _: &mut Orders<()>) {}
 
-    fn fired(&mut self, _: &Replicated<R>, (): (), _: &mut Orders<()>) {
+    fn fired(&mut self, _: &Replicated, (): (), _: &mut Orders<()>) {
         self.timer_ms = None;
     }
 }
 
-impl<R: Rules> InteractiveDuties<Replicated<R>> for Duty<R> {
+impl InteractiveDuties<Replicated> for Duty {
     type Input = DutyInput;
     type Output = (Link, Output);
 
     /// One batch may launch 10,000 instances and report each to 512 subscribed operators.
     const MAX_OUTPUTS: usize = 1 << 23;
 
-    fn receive(&mut self, state: &Replicated<R>, input: DutyInput, orders: &mut Orders<()>) {
+    fn receive(&mut self, state: &Replicated, input: DutyInput, orders: &mut Orders<()>) {
         match input {
             DutyInput::EarlierClocks(clocks) => self.earlier_clocks = clocks,
             DutyInput::Start { incarnation, now_ms } => {
@@ -339,7 +356,7 @@ impl<R: Rules> InteractiveDuties<Replicated<R>> for Duty<R> {
 
     fn flush(
         &mut self,
-        state: &Replicated<R>,
+        state: &Replicated,
         orders: &mut Orders<()>,
         outputs: &mut Vec<(Link, Output)>,
     ) {

@@ -13,8 +13,6 @@ use crate::{
     AgentId, AppName, AppSpec, Cluster, FrameworkId, Resource, Resources, Role, Slot, Text,
 };
 
-/// Maximum outstanding offers per framework.
-const MAX_OFFERS: usize = 50;
 /// Maximum tasks per agent.
 pub(crate) const MAX_TASKS: usize = 1_000;
 /// Minimum offer, in thousandths of a core and of a MiB. Resources below both are not offered.
@@ -89,24 +87,16 @@ impl Cluster {
             |free: &Resources| LEAST.iter().any(|(name, least)| free.scalar(name) >= *least);
         let resources =
             self.available(role, None, agent, |free| is_enough(free).then(|| free.clone()))?;
-        match self.frameworks[id].filters.get(&(agent.clone(), role.clone())) {
-            Some((until_ms, declined))
-                if *until_ms > self.now_ms && declined.contains(&resources) =>
-            {
-                Err(Obstacle::Declined)
-            }
-            _ => Ok(resources),
+        if self.frameworks[id].offers.is_filtered(agent, role, &resources, self.now_ms) {
+            return Err(Obstacle::Declined);
         }
+        Ok(resources)
     }
 
     pub(crate) fn wants_offers(&self, id: &FrameworkId, role: &Role) -> Result<(), Obstacle> {
-        match &self.frameworks[id] {
-            view if view.link.is_none() => Err(Obstacle::NoScheduler),
-            view if view.suppressed.contains(role) => Err(Obstacle::Suppressed),
-            view if view.is_unresponsive && !view.offers.is_empty() => Err(Obstacle::Sluggish),
-            view if view.offers.len() >= MAX_OFFERS => Err(Obstacle::TooManyOffers),
-            _ => Ok(()),
-        }
+        let view = &self.frameworks[id];
+        view.link.ok_or(Obstacle::NoScheduler)?;
+        view.offers.check_open(role)
     }
 
     /// The resources of `agent` that an instance of `app` would get.

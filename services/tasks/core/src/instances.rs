@@ -42,7 +42,7 @@ impl Cluster {
     }
 
     pub(crate) fn report_of(&self, slot: &Slot) -> Option<&Report> {
-        self.agents.get(&slot.agent)?.tasks.get(&slot.task.key)
+        self.report_at(&slot.agent, &slot.task.key)
     }
 
     /// The number of an app's instances whose task runs on a connected agent.
@@ -86,8 +86,7 @@ impl Cluster {
     /// Whether a task was killed, or has left the address list and is about to be killed.
     #[must_use]
     pub fn is_stopping(&self, agent: &AgentId, key: &TaskKey) -> bool {
-        let agent = self.agents.get(agent);
-        agent.is_some_and(|agent| agent.stopping.contains(key) || agent.kills.contains_key(key))
+        self.agents.get(agent).is_some_and(|agent| agent.tasks.is_stopping(key))
     }
 
     /// The version of an app's task; `None` once the registry no longer has the task.

@@ -65,6 +65,8 @@ mod penalties;
 mod registry;
 mod resources;
 pub mod routes;
+#[cfg(test)]
+mod samples;
 mod spread;
 mod task;
 mod update_problems;
@@ -74,7 +76,9 @@ mod volumes;
 pub use app::{App, AppSpec, BUILT_IN, Restart, Slot};
 pub use app_task_id::AppTaskId;
 pub use clock::{MasterClocks, Reading};
-pub use cluster::{AgentView, Cluster, FrameworkView, Offer};
+pub use cluster::{
+    AgentTasks, AgentView, Agents, Cluster, FrameworkView, Frameworks, InverseOffers, Offer, Offers,
+};
 pub use deployment::{Plan, Rollout, RolloutState, UpdateSettings};
 pub use duty::{Duty, DutyInput, Policy, Replicated};
 pub use explain::Obstacle;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_engine::{NodeId, Sound};
+use synod_engine::NodeId;
 use synod_error::ErrorMessage;
 use synod_http::Hosted;
 use synod_io::task::{next_tick, spawn_blocking};
@@ -60,7 +60,7 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMes
     let (id, dir, group) = (base.node.node, base.node.dir.clone(), service.group);
     let config = Config::read(&dir)?;
     let pieces = Arc::new(PieceFolder::open(&dir, base.reserve.clone()));
-    let empty = Replicated::new(config.policy(), Sound).with_storage(pieces);
+    let empty = Replicated::new(config.policy()).with_storage(pieces);
     let reserve_bytes = Some(base.node.limits.disk_reserve_bytes);
     let reserve = base.reserve.clone();
     let mut seed = base.seed::<_, Oneshot<_>, Duty>(service, empty);

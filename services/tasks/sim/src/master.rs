@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::{Batch, Epoch, Event, Index, Payload, StateMachine};
-use synod_engine::{Instant, NodeId, Without};
+use synod_engine::{Instant, NodeId};
 use synod_replica::{Callers, Effect, Outbox, Replica, Round, Run};
 use synod_tasks_core::master::{Input, Output};
 use synod_tasks_core::{Cluster, Duty, DutyInput, Link, MasterClocks, Nodes, Order, Replicated};
@@ -41,9 +41,9 @@ enum LogRequest {
 }
 
 pub(crate) struct MasterNode {
-    replica: Replica<Replicated<Without>, Duty<Without>>,
+    replica: Replica<Replicated, Duty>,
     outbox: Outbox<(Link, Output)>,
-    callers: Callers<Replicated<Without>, ()>,
+    callers: Callers<Replicated, ()>,
     /// The epoch in which this node assumes that it leads.
     epoch: Option<Epoch>,
     /// The run of the duties that takes inputs.
@@ -59,7 +59,7 @@ pub(crate) struct MasterNode {
 }
 
 impl MasterNode {
-    pub(crate) fn new(state: Replicated<Without>, applied: Index) -> Self {
+    pub(crate) fn new(state: Replicated, applied: Index) -> Self {
         Self {
             replica: Replica::new(state, applied),
             outbox: Outbox::default(),
@@ -81,7 +81,7 @@ impl MasterNode {
     /// Replaces the replica with one that is restored from a snapshot of it.
     fn restore_snapshot(&mut self) {
         let (state, applied) = (self.replica.state(), self.replica.applied());
-        let restored = state.restore(Replicated::<Without>::chunks(&state.freeze()));
+        let restored = state.restore(Replicated::chunks(&state.freeze()));
         *self = Self::new(restored.expect("a snapshot can be restored"), applied);
     }
 
@@ -248,6 +248,9 @@ impl Host<'_, '_> {
         let (now, mut effects) = (self.now(), Vec::new());
         let MasterNode { replica, outbox, alarm_at, .. } = self.master();
         let next = outbox.attend(replica, now, |effect| effects.push(effect));
+        if let Some(duty) = replica.duties() {
+            duty.assert_invariants();
+        }
         if let Some(next) = next.filter(|next| alarm_at.is_none_or(|at| *next < at)) {
             *alarm_at = Some(next);
             self.context.alarm(next.since(now), DUTIES_ALARM);

@@ -116,7 +116,7 @@ pub(crate) struct Node {
     /// The nodes to which a session is open.
     peers: BTreeSet<NodeId>,
     replayed: Vec<agent::Record>,
-    pub(crate) agent: Option<Agent<Without>>,
+    pub(crate) agent: Option<Agent>,
     /// The agent's start on the node's clock, and the wall-clock time of that moment.
     started: (Instant, u64),
     connection: Option<Connection>,
@@ -211,7 +211,8 @@ impl Node {
                 let (records, seed) = (std::mem::take(&mut self.replayed), context.random().bits());
                 self.records_since_checkpoint = records.len();
                 self.started = (context.now(), now_ms);
-                self.agent = Some(Agent::new(self.config.rules, info, records, seed, now_ms));
+                self.agent =
+                    Some(Agent::with_rules(self.config.rules, info, records, seed, now_ms));
                 self.flush_agent(context);
                 context.set_timer((), AGENT_TICK / 4);
             }

@@ -83,7 +83,7 @@ impl Simulation {
             schedulers: Vec::new(),
             masters: masters
                 .iter()
-                .map(|_| MasterNode::new(Replicated::new(policy, rules), Index::ZERO))
+                .map(|_| MasterNode::new(Replicated::new(policy).with_rules(rules), Index::ZERO))
                 .collect(),
             clocks: BTreeMap::new(),
             log: Log::new(masters[0]),
@@ -129,7 +129,7 @@ impl Simulation {
     #[must_use]
     pub fn with_policy(machines: &[Resources], policy: Policy) -> Self {
         Self::scripted(machines, &[], |world| {
-            let empty = Replicated::new(policy, Without::default());
+            let empty = Replicated::new(policy);
             world.masters = vec![MasterNode::new(empty, Index::ZERO)];
         })
     }

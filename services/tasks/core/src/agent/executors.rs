@@ -47,7 +47,7 @@ impl Run {
     }
 }
 
-impl<R: Rules> Agent<R> {
+impl Agent {
     pub(super) fn run(&mut self, id: ContainerId) {
         let run = Run {
             link: None,

@@ -29,7 +29,7 @@ impl TaskState {
     }
 }
 
-impl<R: Rules> Agent<R> {
+impl Agent {
     /// The state from which claims are confirmed. The driver takes a new one before the next tick.
     pub fn holders(&self) -> Holders {
         let serving = self.state.tasks.values().filter(|entry| entry.report().is_healthy());

@@ -126,8 +126,10 @@ impl Cluster {
     }
 
     fn explain_penalties(&self, app: &App) -> Vec<String> {
-        let penalties = self.penalties.get(&app.spec.name).filter(|_| !app.is_over());
-        let penalties = penalties.into_iter().flat_map(|penalties| penalties.iter()).take(NAMED);
+        if app.is_over() {
+            return Vec::new();
+        }
+        let penalties = self.penalties.of(&app.spec.name).into_iter().flatten().take(NAMED);
         let lines = penalties.map(|(host, penalty)| {
             let failures = count(penalty.failures() as usize, "recent failure");
             let seconds = penalty.until_ms.saturating_sub(self.now_ms).div_ceil(1_000);

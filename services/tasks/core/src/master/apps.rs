@@ -1,164 +1,100 @@
 //! The built-in scheduler. It takes its turn in the allocator like any framework, but knows what it wants, so it
 //! needs no offers.
+//!
+//! Apps are in the registry. `steps` and `rollouts` only read them, and decide what comes next.
+//! `AppScheduler` carries out these decisions (`transitions`) and the operator's (`orders`).
+//!
+//! Invariant: a live task of an app is wanted by its instance, or is being stopped. Each change of
+//! an instance passes through `set_instance`, and each report through `handle_status`, which stop
+//! the tasks that are not wanted.
 
-use alloc::collections::{BTreeMap, VecDeque};
+pub(super) mod definitions;
+mod orders;
+mod rollouts;
+pub(super) mod runs;
+mod steps;
+mod stops;
+mod transitions;
+
+use alloc::collections::VecDeque;
 use alloc::format;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::Master;
+use self::rollouts::{Outcome, Rollouts};
+use self::steps::{Planner, Step};
+use self::stops::Stops;
+use super::context::Context;
+use super::liveness::Liveness;
+use super::tasks::{Placement, Tasks};
 use crate::app::Phase;
-use crate::options::Limits;
 use crate::registry::Change;
-use crate::task::RestartPermit;
 use crate::{
-    AgentId, App, AppName, AppOptions, AppSpec, AppTaskId, BUILT_IN, Refusal, Resources, Restart,
-    Rules, Slot, State, Status, TaskKey, TaskSpec, Text, ToAgent,
+    AgentId, AppName, AppTaskId, BUILT_IN, Cluster, Obstacle, Report, Resources, Slot, Status,
+    TaskKey, TaskSpec,
 };
 
-/// The instances of each app that need a task now.
-pub(super) type Waiting = BTreeMap<AppName, VecDeque<u32>>;
+/// The state of the built-in scheduler that is not in the registry.
+#[derive(Default)]
+pub(super) struct Apps {
+    rollouts: Rollouts,
+    stops: Stops,
+}
 
-impl<R: Rules> Master<R> {
-    pub(super) fn app(&self, name: &AppName) -> Result<&App, Refusal> {
-        let app = self.cluster.registry.apps.get(name);
-        app.map(|app| &**app).ok_or_else(|| Refusal::Unknown(format!("there is no app {name}")))
-    }
-
-    pub(super) fn run(&mut self, spec: &Arc<AppSpec>, options: &AppOptions) -> Result<(), Refusal> {
-        self.cluster.check_app(spec)?;
-        self.cluster.check_options(spec, options)?;
-        match self.cluster.registry.apps.get(&spec.name) {
-            // The client has repeated its request.
-            Some(app) if app.spec == *spec => Ok(()),
-            Some(app) if !app.is_over() => {
-                // Any user may repeat a `run`, and it keeps its owner.
-                let owner = app.options().owner.clone();
-                let is_same = app.spec.has_same_tasks(spec)
-                    && app.instances == spec.instances
-                    && *app.options() == AppOptions { owner, ..options.clone() };
-                is_same.then_some(()).ok_or_else(|| {
-                    Refusal::Conflict(format!("{} runs already; stop it first", spec.name))
-                })
-            }
-            Some(_) | None => {
-                self.create(spec, options)?;
-                // The numbers of versions begin again.
-                self.keep_versions(&spec.name, Vec::new());
-                Ok(())
+impl Apps {
+    /// Restores the penalties of a new master from the ends in the registry.
+    pub(super) fn load(cluster: &mut Cluster) -> Self {
+        let mut apps = Self::default();
+        for (name, app) in &cluster.registry.clone().apps {
+            for (instance, _) in app.slots.range(..app.instances) {
+                apps.rollouts.penalize(cluster, name, *instance);
             }
         }
+        apps
     }
 
-    /// Records an app without tasks or history, in place of any ended app with its name.
-    pub(super) fn create(
-        &mut self,
-        spec: &Arc<AppSpec>,
-        options: &AppOptions,
-    ) -> Result<(), Refusal> {
-        if let Some(over) = self.cluster.app_to_forget(&spec.name)? {
-            self.forget_app(&over)?;
-        }
-        self.cluster.penalties.remove(&spec.name);
-        self.record(Change::Run(spec.clone()));
-        self.set_options(&spec.name, options);
-        Ok(())
+    pub(super) fn scheduler<'a>(
+        &'a mut self,
+        cx: &'a mut Context,
+        tasks: &'a mut Tasks,
+        liveness: &'a Liveness,
+    ) -> AppScheduler<'a> {
+        AppScheduler { rollouts: &mut self.rollouts, stops: &mut self.stops, cx, tasks, liveness }
     }
 
-    pub(super) fn set_options(&mut self, name: &AppName, options: &AppOptions) {
-        let app = self.cluster.registry.apps[name].clone();
-        if app.options() == options {
-            return;
-        }
-        self.record(Change::Options(name.clone(), options.clone(), self.cluster.now_ms));
-        let AppOptions { time_limit_ms, owner, .. } = options.clone();
-        let limits = Limits { time_limit_ms, owner, ..app.extras.limits() };
-        if limits != app.extras.limits() {
-            self.record(Change::Limits(name.clone(), limits));
-        }
-        for slot in (0..app.instances).flat_map(|instance| app.tasks_of(instance)) {
-            self.send_permit(&slot.agent, &slot.task.key);
-        }
+    pub(super) fn stops(&mut self) -> &mut Stops {
+        &mut self.stops
     }
 
-    pub(super) fn set_owner(&mut self, name: &AppName, owner: Option<Text>) {
-        let options = self.cluster.registry.apps[name].options().clone();
-        self.set_options(name, &AppOptions { owner, ..options });
+    pub(super) fn has_delayed_kills(&self) -> bool {
+        self.stops.has_running_delay()
     }
 
-    pub(super) fn change_owner(
-        &mut self,
-        name: &AppName,
-        from: &Text,
-        to: Option<&Text>,
-    ) -> Result<(), Refusal> {
-        let app = self.app(name)?;
-        let mut versions = app.extras.kept.versions.clone();
-        if app.options().owner.as_ref() == Some(from) {
-            self.set_owner(name, to.cloned());
+    pub(super) fn assert_invariants(&self, cluster: &Cluster) {
+        self.rollouts.assert_invariants(&cluster.registry);
+        self.stops.assert_invariants();
+        // The tasks of an agent that has not registered are only those in the registry.
+        let connected = cluster.agents.iter().filter(|(_, agent)| agent.link.is_some());
+        for (id, agent) in connected {
+            for (key, report) in agent.tasks.iter().filter(|(key, _)| &*key.0 == BUILT_IN) {
+                let is_unwanted = report.is_live() && cluster.wanted_slot(key).is_none();
+                assert!(!is_unwanted || agent.tasks.is_stopping(key), "{key:?} is left on {id}");
+            }
         }
-        for kept in versions.iter_mut().filter(|kept| kept.owner.as_ref() == Some(from)) {
-            kept.owner = to.cloned();
-        }
-        self.keep_versions(name, versions);
-        Ok(())
     }
+}
 
-    /// Sends an agent the conditions under which it may restart a task without a master. The
-    /// message also shows the agent that it has a master now.
-    fn send_permit(&mut self, agent: &AgentId, key: &TaskKey) {
-        let cluster = &self.cluster;
-        let report = cluster.agents.get(agent).and_then(|view| view.tasks.get(key));
-        let Some(report) = report else { return };
-        let app = cluster.wanted_slot(key).and(cluster.instance_of(key)).map(|(app, _)| app);
-        // Only a master enforces the time limit of a run, so no agent may prolong that run.
-        let app = app.filter(|app| app.options().time_limit_ms.is_none());
-        // Only the app's own setting ends the restarts. With the default, an outage of all masters
-        // would leave crashed tasks down after less than a minute.
-        let replace_after_ms = app.and_then(|app| app.options().replace_after_ms);
-        let permit = RestartPermit {
-            restart: app.map_or(Restart::Never, |app| app.spec.restart),
-            within_ms: replace_after_ms.map(|ms| ms.saturating_add(cluster.policy.unreachable_ms)),
-        };
-        let message = ToAgent::Message { container: report.task.container, data: permit.json() };
-        self.send_to_agent(agent, message);
-    }
+/// [`Apps`], with the parts that it needs to act.
+pub(super) struct AppScheduler<'a> {
+    rollouts: &'a mut Rollouts,
+    stops: &'a mut Stops,
+    cx: &'a mut Context,
+    tasks: &'a mut Tasks,
+    liveness: &'a Liveness,
+}
 
-    pub(super) fn forget_app(&mut self, name: &AppName) -> Result<(), Refusal> {
-        if !self.app(name)?.is_over() {
-            return Err(Refusal::Conflict(format!("{name} still runs; stop it first")));
-        }
-        self.progress_ms.remove(name);
-        self.record(Change::ForgetApp(name.clone()));
-        Ok(())
-    }
-
-    pub(super) fn scale(&mut self, name: &AppName, instances: u32) -> Result<(), Refusal> {
-        let app = self.app(name)?;
-        self.cluster.check_instances(name, instances)?;
-        // Stopping a restored app makes it forget its former count.
-        if instances != app.instances || app.former_instances().is_some() {
-            // The previous master may have logged a smaller count without the stops that follow.
-            self.advance_instances(name);
-            self.scale_runs(name, instances);
-            self.record(Change::Scale(name.clone(), instances));
-            self.advance_instances(name);
-            self.note_progress(name);
-        }
-        self.revive(name);
-        Ok(())
-    }
-
-    pub(super) fn find_waiting(&self) -> Waiting {
-        let apps = self.cluster.registry.apps.iter();
-        let apps = apps.map(|(name, app)| {
-            let mut waiting = self.cluster.waiting_instances(app);
-            waiting.retain(|instance| app.home(*instance).is_none());
-            (name, waiting)
-        });
-        apps.filter(|(_, instances)| !instances.is_empty())
-            .map(|(name, instances)| (name.clone(), instances.into()))
-            .collect()
+impl AppScheduler<'_> {
+    fn planner(&self) -> Planner<'_> {
+        Planner::new(&self.cx.cluster, self.liveness, self.cx.rules())
     }
 
     /// Launches a task for an instance. A task that still runs becomes the instance's previous one.
@@ -169,12 +105,13 @@ impl<R: Rules> Master<R> {
         agent: &AgentId,
         resources: Resources,
     ) {
-        self.bind_to_volume(name, instance, agent);
-        let session = self.cluster.agents[agent].session.expect("the agent is connected");
-        if self.cluster.registry.sessions.get(agent) != Some(&session) {
-            self.record(Change::Session(agent.clone(), session));
+        bind_to_volume(self.cx, name, instance, agent);
+        let session = self.cx.cluster.agents[agent].session.expect("the agent is connected");
+        if self.cx.cluster.registry.sessions.get(agent) != Some(&session) {
+            self.cx.record(Change::Session(agent.clone(), session));
         }
-        let registry = &self.cluster.registry;
+
+        let registry = &self.cx.cluster.registry;
         let app = &registry.apps[name];
         let (spec, version) = (app.spec.clone(), app.version());
         let before = app.slots.get(&instance).filter(|slot| slot.version == version);
@@ -196,9 +133,10 @@ impl<R: Rules> Master<R> {
             flaw: None,
             json: spec.json.clone(),
         };
-        let launch = self.launch(&BUILT_IN.into(), &spec.role, agent, None, &[task], false);
+        let placement = Placement { framework: &BUILT_IN.into(), role: &spec.role, agent };
+        let launch = self.tasks.launch(self.cx, &placement, None, &[task], false);
         let (task, agent, since_ms) =
-            (launch.tasks[0].0.clone(), agent.clone(), self.cluster.now_ms);
+            (launch.tasks[0].0.clone(), agent.clone(), self.cx.cluster.now_ms);
         let phase = Phase::Starting;
         let slot = Slot { task, agent, since_ms, failures, end: None, version, phase };
         self.set_instance(name, instance, &slot, previous.as_ref());
@@ -206,15 +144,15 @@ impl<R: Rules> Master<R> {
 
     /// Handles the status of an app's task: records its end or its failing health check, or stops it
     /// if it is not wanted.
-    pub(super) fn handle_app_status(&mut self, agent: &AgentId, key: &TaskKey, status: &Status) {
+    pub(super) fn handle_status(&mut self, agent: &AgentId, key: &TaskKey, status: &Status) {
         let is_over = status.state.is_terminal();
         if !is_over {
-            self.send_permit(agent, key);
+            definitions::send_permit(self.cx, agent, key);
         }
-        if !is_over && self.cluster.wanted_slot(key).is_none() {
+        if !is_over && self.cx.cluster.wanted_slot(key).is_none() {
             return self.stop_task(agent, key);
         }
-        let Some((app, instance)) = self.cluster.instance_of(key) else { return };
+        let Some((app, instance)) = self.cx.cluster.instance_of(key) else { return };
         let Some(slot) = app.slots.get(&instance).cloned() else { return };
         let (name, previous) = (app.spec.name.clone(), app.previous.get(&instance).cloned());
         if slot.task.key != *key || slot.end.is_some() {
@@ -233,69 +171,117 @@ impl<R: Rules> Master<R> {
         }
     }
 
-    /// Records the end of an instance's latest task.
-    pub(super) fn end_task(&mut self, name: &AppName, instance: u32, status: &Status) {
-        let app = &self.cluster.registry.apps[name];
-        // Pauses are measured on the clock of the master.
-        let end = Some(Arc::new(Status { at_ms: self.cluster.now_ms, ..status.brief() }));
-        let slot = Slot { end, ..app.slots[&instance].clone() };
-        let (phase, previous) = (slot.phase, app.previous.get(&instance).cloned());
-        self.set_instance(name, instance, &slot, previous.as_ref());
-        if phase == Phase::Stopping {
-            self.note_progress(name);
-        } else if self.penalize(name, instance) {
-            self.judge_failure(name, instance);
-        }
-    }
-
-    /// Penalizes the machine and ports of an instance's last task, if that task failed early.
-    /// Returns whether it did.
-    fn penalize(&mut self, name: &AppName, instance: u32) -> bool {
-        let app = &self.cluster.registry.apps[name];
-        let slot = &app.slots[&instance];
-        let Some(end) = &slot.end else { return false };
-        let is_failure =
-            end.is_crash() || end.state == State::Finished && app.due_ms(instance).is_some();
-        let is_early = app.failures_after(slot, end) > 0;
-        let Some(admission) = self.cluster.registry.agents.get(&slot.agent) else { return false };
-        if !(is_failure && is_early && slot.version == app.version()) {
-            return false;
-        }
-        let penalties = Arc::make_mut(self.cluster.penalties.entry(name.clone()).or_default());
-        let penalty = penalties.entry(admission.info.hostname.clone()).or_default();
-        if penalty.add(slot, end.at_ms, app.settings().deadline_ms) {
-            // The next attempt goes to another machine, and gets the full deadline there.
-            self.note_progress(name);
-        }
-        true
-    }
-
-    /// Restores the penalties of a new master from the ends in the registry.
-    pub(super) fn load_penalties(&mut self) {
-        for (name, app) in &self.cluster.registry.clone().apps {
-            for instance in app.slots.range(..app.instances).map(|(instance, _)| *instance) {
-                self.penalize(name, instance);
-            }
-        }
-    }
-
     /// Takes the next step for every app.
-    pub(super) fn watch_apps(&mut self) {
-        let now_ms = self.cluster.now_ms;
-        self.cluster.penalties.retain(|_, penalties| {
-            if penalties.values().any(|penalty| penalty.until_ms <= now_ms) {
-                Arc::make_mut(penalties).retain(|_, penalty| penalty.until_ms > now_ms);
+    pub(super) fn advance(&mut self) {
+        self.cx.cluster.penalties.expire(self.cx.cluster.now_ms);
+        for name in &self.cx.cluster.registry.apps.keys().cloned().collect::<Vec<_>>() {
+            if runs::enforce_time_limit(self.cx, name) {
+                self.stop_run(name);
             }
-            !penalties.is_empty()
-        });
-        for name in self.cluster.registry.apps.keys().cloned().collect::<Vec<_>>() {
-            self.watch_time_limit(&name);
-            self.advance_instances(&name);
-            self.watch_rollout(&name);
-            self.serve_bound_instances(&name);
+            self.advance_instances(name);
+            let app = &self.cx.cluster.registry.apps[name];
+            match self.rollouts.review(&self.cx.cluster, app) {
+                Some(Outcome::Complete(deployment)) => self.define(app.spec.clone(), deployment),
+                Some(Outcome::Failed(failure)) => self.fail_update(name, failure),
+                None => {}
+            }
+            self.serve_bound_instances(name);
         }
-        self.waiting = self.find_waiting();
-        self.needs_allocation |= !self.waiting.is_empty();
-        self.waiting.clone().iter().for_each(|(name, waiting)| self.make_room(name, waiting));
+    }
+
+    fn stop_run(&mut self, name: &AppName) {
+        let app = self.cx.cluster.registry.apps[name].clone();
+        for (instance, slot) in app.slots.iter().filter(|(_, slot)| slot.is_wanted()) {
+            let stopping = Slot { phase: Phase::Stopping, ..slot.clone() };
+            self.set_instance(name, *instance, &stopping, None);
+        }
+    }
+
+    /// Takes the next step for each bound instance that needs a new task. These have no choice of
+    /// agent, so the allocator does not see them.
+    fn serve_bound_instances(&mut self, name: &AppName) {
+        let app = self.cx.cluster.registry.apps[name].clone();
+        if app.extras.homes.is_empty() {
+            return;
+        }
+        for instance in self.cx.cluster.waiting_instances(&app) {
+            // If no task could follow, as on a full disk, the old one keeps running.
+            let Ok(agent) = self.cx.cluster.agent_for(&app, instance).cloned() else { continue };
+            if let Some(old) = app.replaceable(instance) {
+                // An update that was replaced may have left another instance down.
+                let current = &self.cx.cluster.registry.apps[name];
+                if !self.cx.cluster.is_failing(old)
+                    && !self.planner().may_lose_an_instance(current, false)
+                {
+                    continue;
+                }
+                // Two tasks must not use one folder, so the old one stops first.
+                let old = Slot { phase: Phase::Stopping, ..old.clone() };
+                self.set_instance(name, instance, &old, None);
+                continue;
+            }
+
+            self.cx.cluster.count(&agent);
+            if self.cx.cluster.placeable(&app.spec, &agent) == Err(Obstacle::Offered) {
+                self.cx.rescind_at(&agent);
+                self.cx.cluster.count(&agent);
+            }
+            if let Ok(resources) = self.cx.cluster.placeable(&app.spec, &agent) {
+                self.place(name, instance, &agent, resources);
+            }
+        }
+    }
+
+    /// Stops one old task before its replacement starts, if only that makes room and the app
+    /// allows it.
+    pub(super) fn make_room(&mut self, name: &AppName, waiting: &VecDeque<u32>) {
+        let app = &self.cx.cluster.registry.apps[name];
+        if let Some(instance) = self.planner().instance_to_vacate(app, waiting) {
+            self.take_step(name, instance, &Step::Stop);
+        }
+    }
+
+    pub(super) fn send_due_kills(&mut self) {
+        while let Some((agent, key)) = self.stops.pop_due(self.cx.cluster.now_ms) {
+            if self.cx.cluster.report_at(&agent, &key).is_some_and(Report::is_live) {
+                self.tasks.kill(self.cx, &key, Some(&agent), None);
+            }
+        }
+    }
+}
+
+/// Binds an instance to the agent of its first task with a volume.
+fn bind_to_volume(cx: &mut Context, name: &AppName, instance: u32, agent: &AgentId) {
+    let app = &cx.cluster.registry.apps[name];
+    if app.spec.has_volume() && app.home(instance).is_none() {
+        let home = cx.cluster.admission(agent).info.home();
+        assert!(home.is_some(), "only agents with volumes are suitable");
+        cx.record(Change::Home(name.clone(), instance, home));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::master::Output;
+    use crate::samples::{app, cpus};
+    use crate::{AppOptions, ToAgent};
+
+    #[test]
+    fn a_task_that_is_no_longer_wanted_is_killed() {
+        let mut cx = Context::sample();
+        let mut tasks = Tasks::default();
+        let liveness = Liveness::new(cx.cluster.agents.keys(), 0);
+        let mut apps = Apps::default();
+        let mut scheduler = apps.scheduler(&mut cx, &mut tasks, &liveness);
+        scheduler.run(&app(1), &AppOptions::default()).unwrap();
+        scheduler.place(&"web".into(), 0, &"a".into(), cpus(1));
+        scheduler.scale(&"web".into(), 0).unwrap();
+
+        assert!(matches!(
+            cx.links.take_outputs()[..],
+            [(_, Output::Agent(ToAgent::Launch(_))), (_, Output::Agent(ToAgent::Kill { .. }))]
+        ));
+        apps.assert_invariants(&cx.cluster);
     }
 }

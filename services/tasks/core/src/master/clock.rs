@@ -1,13 +1,15 @@
 //! Moves the times in the registry to the clock of a new master.
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
-use super::Master;
+use synod_engine::Without;
+
 use crate::clock::STEP_MS;
 use crate::deployment::Deployment;
 use crate::options::{Limits, TimedRun};
 use crate::registry::{Change, Instance};
-use crate::{Admission, App, Rules, Runs, Slot, Status};
+use crate::{Admission, App, Registry, Rules, Runs, Slot, Status};
 
 /// A larger step is a correction, from which schedules simply go on. Debian's cron has this limit.
 const CORRECTION_MS: u64 = 3 * 3_600_000;
@@ -36,81 +38,86 @@ impl Shift {
     }
 }
 
-impl<R: Rules> Master<R> {
-    /// `previous_ms` is the time that the registry's last master would have now, if that is known.
-    pub(super) fn adopt_times(&mut self, previous_ms: Option<u64>) {
-        let (registry, now_ms) = (self.cluster.registry.clone(), self.cluster.now_ms);
-        let step_ms = previous_ms.map_or(0, |previous_ms| now_ms as i64 - previous_ms as i64);
-        // Rounding must not rewrite the whole registry whenever a master is replaced.
-        let step_ms = if step_ms.unsigned_abs() < STEP_MS { 0 } else { step_ms };
-        let shift = Shift { step_ms, now_ms };
+/// Returns the changes that a new master must record.
+/// `previous_ms` is the time that the registry's last master would have now, if that is known.
+pub(super) fn adopt_times(
+    registry: &Registry,
+    now_ms: u64,
+    previous_ms: Option<u64>,
+    rules: Without,
+) -> Vec<Change> {
+    let step_ms = previous_ms.map_or(0, |previous_ms| now_ms as i64 - previous_ms as i64);
+    // Rounding must not rewrite the whole registry whenever a master is replaced.
+    let step_ms = if step_ms.unsigned_abs() < STEP_MS { 0 } else { step_ms };
+    let shift = Shift { step_ms, now_ms };
 
-        for (id, admission) in &registry.agents {
-            let since_ms = shift.past(admission.since_ms);
-            if since_ms != admission.since_ms {
-                let admission = Admission { since_ms, ..(**admission).clone() };
-                self.record(Change::Agent(id.clone(), admission.into()));
-            }
-        }
-        for (id, before_ms) in &registry.deadlines_ms {
-            let latest_ms = now_ms.saturating_add(self.cluster.info(id).failover_ms);
-            let deadline_ms = before_ms.saturating_add_signed(step_ms).min(latest_ms);
-            if deadline_ms != *before_ms {
-                self.record(Change::Deadline(id.clone(), deadline_ms));
-            }
-        }
-        for app in registry.apps.values() {
-            self.shift_app(app, shift);
-            if self.rules.schedules_follow_corrections() {
-                self.correct_schedule(app, shift);
-            }
+    let mut changes = Vec::new();
+    for (id, admission) in &registry.agents {
+        let since_ms = shift.past(admission.since_ms);
+        if since_ms != admission.since_ms {
+            let admission = Admission { since_ms, ..(**admission).clone() };
+            changes.push(Change::Agent(id.clone(), admission.into()));
         }
     }
-
-    fn shift_app(&mut self, app: &App, shift: Shift) {
-        let name = &app.spec.name;
-        for (number, before) in &app.slots {
-            let latest = shift.slot(before);
-            if latest != *before {
-                let previous = app.previous.get(number).map(|previous| shift.slot(previous));
-                let instance = Instance::new(&latest, previous.as_ref());
-                self.record(Change::Instance(name.clone(), *number, instance.into()));
-            }
-        }
-        if let Some(before) = app.deployment.as_deref() {
-            let since_ms = shift.past(before.since_ms);
-            if since_ms != before.since_ms {
-                let deployment = Deployment { since_ms, ..before.clone() };
-                self.record(Change::Define(app.spec.clone(), deployment.into()));
-            }
-        }
-        if let Some(before) = app.timed_run() {
-            let run = TimedRun { since_ms: shift.past(before.since_ms), ..before };
-            if run != before {
-                let limits = Limits { timed_run: Some(run), ..app.extras.limits() };
-                self.record(Change::Limits(name.clone(), limits));
-            }
+    for (id, before_ms) in &registry.deadlines_ms {
+        let latest_ms = now_ms.saturating_add(registry.frameworks[id].failover_ms);
+        let deadline_ms = before_ms.saturating_add_signed(step_ms).min(latest_ms);
+        if deadline_ms != *before_ms {
+            changes.push(Change::Deadline(id.clone(), deadline_ms));
         }
     }
-
-    /// Follows the rules of Debian's cron(8).
-    fn correct_schedule(&mut self, app: &App, Shift { step_ms, now_ms }: Shift) {
-        let (Some(runs), Some(schedule)) = (app.runs(), &app.options().schedule) else { return };
-        let waited_ms = if step_ms < -(CORRECTION_MS as i64) {
-            // The step that this one corrects may have skipped times that are still to come.
-            0
-        } else if schedule.has_fixed_times() {
-            // After a small step back, a fixed time of day must not run twice.
-            CORRECTION_MS
-        } else {
-            // A schedule such as "every minute" must not pause.
-            SKEW_MS
-        };
-        let is_in_future = runs.handled_ms > now_ms + waited_ms;
-        // The times that a correction skips were handled before the clock went wrong, or have not come.
-        let has_skipped = step_ms > CORRECTION_MS as i64 && runs.handled_ms < now_ms;
-        if is_in_future || has_skipped {
-            self.record(Change::Runs(app.spec.name.clone(), Runs { handled_ms: now_ms, ..runs }));
+    for app in registry.apps.values() {
+        shift_app(app, shift, &mut changes);
+        if rules.schedules_follow_corrections() {
+            correct_schedule(app, shift, &mut changes);
         }
+    }
+    changes
+}
+
+fn shift_app(app: &App, shift: Shift, changes: &mut Vec<Change>) {
+    let name = &app.spec.name;
+    for (number, before) in &app.slots {
+        let latest = shift.slot(before);
+        if latest != *before {
+            let previous = app.previous.get(number).map(|previous| shift.slot(previous));
+            let instance = Instance::new(&latest, previous.as_ref());
+            changes.push(Change::Instance(name.clone(), *number, instance.into()));
+        }
+    }
+    if let Some(before) = app.deployment.as_deref() {
+        let since_ms = shift.past(before.since_ms);
+        if since_ms != before.since_ms {
+            let deployment = Deployment { since_ms, ..before.clone() };
+            changes.push(Change::Define(app.spec.clone(), deployment.into()));
+        }
+    }
+    if let Some(before) = app.timed_run() {
+        let run = TimedRun { since_ms: shift.past(before.since_ms), ..before };
+        if run != before {
+            let limits = Limits { timed_run: Some(run), ..app.extras.limits() };
+            changes.push(Change::Limits(name.clone(), limits));
+        }
+    }
+}
+
+/// Follows the rules of Debian's cron(8).
+fn correct_schedule(app: &App, Shift { step_ms, now_ms }: Shift, changes: &mut Vec<Change>) {
+    let (Some(runs), Some(schedule)) = (app.runs(), &app.options().schedule) else { return };
+    let waited_ms = if step_ms < -(CORRECTION_MS as i64) {
+        // The step that this one corrects may have skipped times that are still to come.
+        0
+    } else if schedule.has_fixed_times() {
+        // After a small step back, a fixed time of day must not run twice.
+        CORRECTION_MS
+    } else {
+        // A schedule such as "every minute" must not pause.
+        SKEW_MS
+    };
+    let is_in_future = runs.handled_ms > now_ms + waited_ms;
+    // The times that a correction skips were handled before the clock went wrong, or have not come.
+    let has_skipped = step_ms > CORRECTION_MS as i64 && runs.handled_ms < now_ms;
+    if is_in_future || has_skipped {
+        changes.push(Change::Runs(app.spec.name.clone(), Runs { handled_ms: now_ms, ..runs }));
     }
 }

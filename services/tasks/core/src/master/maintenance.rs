@@ -1,152 +1,111 @@
-//! Validates and records maintenance requests, and notices the end of a drain. `drain` moves the
-//! tasks.
+//! Validates and records maintenance requests. `drain` moves the tasks.
 
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::vec::Vec;
 
-use super::Master;
+use super::context::Context;
 use crate::maintenance::MaintenanceChange;
 use crate::registry::Change;
 use crate::{
-    AgentId, AgentInfo, Drain, DrainState, MachineId, MaintenanceOrder, Refusal, Report, Rules,
-    Standing, Window,
+    AgentId, AgentInfo, Cluster, Drain, DrainState, MachineId, MaintenanceOrder, Refusal, Standing,
+    Window,
 };
 
 /// Maximum machines in a schedule, which is one record in the log.
 const MAX_MACHINES: usize = 1_000;
 
-impl<R: Rules> Master<R> {
-    pub(super) fn order_maintenance(&mut self, order: &MaintenanceOrder) -> Result<(), Refusal> {
-        let change = self.validate_maintenance(order)?;
-        let mode = |master: &Self, id: &AgentId| {
-            let cluster = &master.cluster;
-            (cluster.unavailability(id), cluster.is_deactivated(id), cluster.is_evacuated(id))
-        };
-        let agents = self.cluster.agents.keys();
-        let before: Vec<_> = agents.map(|id| (id.clone(), mode(self, id))).collect();
-        self.record(Change::Maintenance(change));
-        for (id, before) in before {
-            if mode(self, &id) != before {
-                self.rescind_at(&id);
-            }
+pub(super) fn order(cx: &mut Context, order: &MaintenanceOrder) -> Result<(), Refusal> {
+    let change = validate(&cx.cluster, order)?;
+    let mode = |cluster: &Cluster, id: &AgentId| {
+        (cluster.unavailability(id), cluster.is_deactivated(id), cluster.is_evacuated(id))
+    };
+    let agents = cx.cluster.agents.keys();
+    let before: Vec<_> = agents.map(|id| (id.clone(), mode(&cx.cluster, id))).collect();
+    cx.record(Change::Maintenance(change));
+    for (id, before) in before {
+        if mode(&cx.cluster, &id) != before {
+            cx.rescind_at(&id);
         }
-        Ok(())
     }
+    Ok(())
+}
 
-    fn validate_maintenance(&self, order: &MaintenanceOrder) -> Result<MaintenanceChange, Refusal> {
-        let maintenance = &self.cluster.registry.maintenance;
-        let known = |id: &AgentId| match self.cluster.agents.contains_key(id) {
-            true => Ok(id.clone()),
-            false => Err(Refusal::Invalid(format!("there is no agent {id}"))),
-        };
-        Ok(match order {
-            MaintenanceOrder::Deactivate(id) => {
-                MaintenanceChange::Deactivate(known(id)?, self.cluster.requested_drain(id))
-            }
-            MaintenanceOrder::Drain(id, config) => {
-                let state = match self.cluster.is_drained(id) {
-                    true => DrainState::Drained,
-                    false => DrainState::Draining,
-                };
-                MaintenanceChange::Deactivate(known(id)?, Some(Drain { config: *config, state }))
-            }
-            MaintenanceOrder::Reactivate(id) if maintenance.deactivated.contains_key(id) => {
-                MaintenanceChange::Reactivate(id.clone())
-            }
-            MaintenanceOrder::Reactivate(id) => {
-                let why = match self.cluster.is_down(&known(id)?) {
-                    true => "is on a machine that is down: stop its maintenance instead",
-                    false => "is not deactivated",
-                };
-                return Err(Refusal::Invalid(format!("agent {id} {why}")));
-            }
-            MaintenanceOrder::Schedule(windows) => {
-                if windows.iter().any(|window| window.machines.is_empty()) {
-                    return Err(Refusal::Invalid("each window must have a machine".into()));
-                }
-                let machines = distinct(windows.iter().flat_map(|window| &window.machines))?;
-                let is_kept = |machine: &MachineId| machines.contains(machine);
-                require(&maintenance.down, is_kept, "is down and must stay in the schedule")?;
-                MaintenanceChange::Schedule(windows.clone())
-            }
-            MaintenanceOrder::Start(machines) | MaintenanceOrder::Stop(machines)
-                if machines.is_empty() =>
-            {
-                return Err(Refusal::Invalid("the list of machines is empty".into()));
-            }
-            MaintenanceOrder::Start(machines) => {
-                distinct(machines)?;
-                let is_scheduled = |machine: &MachineId| maintenance.is_scheduled(machine);
-                require(machines, is_scheduled, "is not in the maintenance schedule")?;
-                require(machines, |machine| !maintenance.is_down(machine), "is already down")?;
-                MaintenanceChange::Down(machines.clone())
-            }
-            MaintenanceOrder::Stop(machines) => {
-                let stopped = distinct(machines)?;
-                require(machines, |machine| maintenance.is_down(machine), "is not down")?;
-                MaintenanceChange::Schedule(without(&maintenance.schedule, &stopped))
-            }
-        })
-    }
-
-    /// Gives a new agent the deactivation or unfinished drain of its predecessor. An agent that was
-    /// declared gone returns under a new id, and must not take tasks before the operator allows it.
-    pub(super) fn inherit_deactivation(&mut self, id: &AgentId, info: &AgentInfo) {
-        let cluster = &self.cluster;
-        let is_predecessor = |old: &AgentId| {
-            cluster.registry.agents.get(old).is_some_and(|gone| {
-                gone.standing == Standing::Gone
-                    && gone.info.is_same_place(info)
-                    && !cluster.nodes.has_left(&gone.info)
-            })
-        };
-        let mut deactivated = cluster.registry.maintenance.deactivated.keys();
-        let old = deactivated.find(|old| {
-            is_predecessor(old) && !cluster.is_drained(old) && !cluster.is_retired(old)
-        });
-        let Some(old) = old.cloned() else { return };
-        let drain = cluster.requested_drain(&old);
-        self.record(Change::Maintenance(MaintenanceChange::Deactivate(id.clone(), drain)));
-        self.record(Change::Maintenance(MaintenanceChange::Reactivate(old)));
-    }
-
-    /// Takes the next step of each requested drain.
-    pub(super) fn watch_maintenance(&mut self) {
-        let maintenance = self.cluster.registry.maintenance.clone();
-        for (id, drain) in &maintenance.deactivated {
-            if !self.cluster.registry.agents.contains_key(id) {
-                self.record(Change::Maintenance(MaintenanceChange::Reactivate(id.clone())));
-            }
-            let Some(drain) = drain.filter(|_| self.cluster.agents.contains_key(id)) else {
-                continue;
+fn validate(cluster: &Cluster, order: &MaintenanceOrder) -> Result<MaintenanceChange, Refusal> {
+    let maintenance = &cluster.registry.maintenance;
+    let known = |id: &AgentId| {
+        if cluster.agents.contains_key(id) {
+            return Ok(id.clone());
+        }
+        Err(Refusal::Invalid(format!("there is no agent {id}")))
+    };
+    Ok(match order {
+        MaintenanceOrder::Deactivate(id) => {
+            MaintenanceChange::Deactivate(known(id)?, cluster.requested_drain(id))
+        }
+        MaintenanceOrder::Drain(id, config) => {
+            let state =
+                if cluster.is_drained(id) { DrainState::Drained } else { DrainState::Draining };
+            MaintenanceChange::Deactivate(known(id)?, Some(Drain { config: *config, state }))
+        }
+        MaintenanceOrder::Reactivate(id) if maintenance.deactivated.contains_key(id) => {
+            MaintenanceChange::Reactivate(id.clone())
+        }
+        MaintenanceOrder::Reactivate(id) => {
+            let why = if cluster.is_down(&known(id)?) {
+                "is on a machine that is down: stop its maintenance instead"
+            } else {
+                "is not deactivated"
             };
-            if drain.state == DrainState::Draining && self.cluster.is_vacant(id) {
-                let drained = Some(Drain { state: DrainState::Drained, ..drain });
-                self.record(Change::Maintenance(MaintenanceChange::Deactivate(
-                    id.clone(),
-                    drained,
-                )));
-            }
-            if drain.config.marks_gone && self.cluster.is_drained(id) {
-                self.mark(id, Standing::Gone);
-            } else if let Some(max_grace_ms) = drain.config.max_grace_ms {
-                self.cap_grace(id, max_grace_ms);
-            }
+            return Err(Refusal::Invalid(format!("agent {id} {why}")));
         }
-    }
+        MaintenanceOrder::Schedule(windows) => {
+            if windows.iter().any(|window| window.machines.is_empty()) {
+                return Err(Refusal::Invalid("each window must have a machine".into()));
+            }
+            let machines = distinct(windows.iter().flat_map(|window| &window.machines))?;
+            let is_kept = |machine: &MachineId| machines.contains(machine);
+            require(&maintenance.down, is_kept, "is down and must stay in the schedule")?;
+            MaintenanceChange::Schedule(windows.clone())
+        }
+        MaintenanceOrder::Start(machines) | MaintenanceOrder::Stop(machines)
+            if machines.is_empty() =>
+        {
+            return Err(Refusal::Invalid("the list of machines is empty".into()));
+        }
+        MaintenanceOrder::Start(machines) => {
+            distinct(machines)?;
+            let is_scheduled = |machine: &MachineId| maintenance.is_scheduled(machine);
+            require(machines, is_scheduled, "is not in the maintenance schedule")?;
+            require(machines, |machine| !maintenance.is_down(machine), "is already down")?;
+            MaintenanceChange::Down(machines.clone())
+        }
+        MaintenanceOrder::Stop(machines) => {
+            let stopped = distinct(machines)?;
+            require(machines, |machine| maintenance.is_down(machine), "is not down")?;
+            MaintenanceChange::Schedule(without(&maintenance.schedule, &stopped))
+        }
+    })
+}
 
-    /// Repeats the pending kills of an agent with a grace period of `max_grace_ms`. Only executors
-    /// know the grace periods of their tasks, and a second kill can shorten one but not extend it.
-    fn cap_grace(&mut self, id: &AgentId, max_grace_ms: u64) {
-        let kills = self.cluster.agents[id].kills.iter();
-        let uncapped = kills.filter(|(_, grace_ms)| grace_ms.is_none_or(|ms| ms > max_grace_ms));
-        for key in uncapped.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
-            if self.cluster.agents[id].tasks.get(&key).is_some_and(Report::is_live) {
-                self.kill(&key, Some(id), Some(max_grace_ms));
-            }
-        }
-    }
+/// Gives a new agent the deactivation or unfinished drain of its predecessor. An agent that was
+/// declared gone returns under a new id, and must not take tasks before the operator allows it.
+pub(super) fn inherit_deactivation(cx: &mut Context, id: &AgentId, info: &AgentInfo) {
+    let cluster = &cx.cluster;
+    let is_predecessor = |old: &AgentId| {
+        cluster.registry.agents.get(old).is_some_and(|gone| {
+            gone.standing == Standing::Gone
+                && gone.info.is_same_place(info)
+                && !cluster.nodes.has_left(&gone.info)
+        })
+    };
+    let mut deactivated = cluster.registry.maintenance.deactivated.keys();
+    let old = deactivated
+        .find(|old| is_predecessor(old) && !cluster.is_drained(old) && !cluster.is_retired(old));
+    let Some(old) = old.cloned() else { return };
+    let drain = cluster.requested_drain(&old);
+    cx.record(Change::Maintenance(MaintenanceChange::Deactivate(id.clone(), drain)));
+    cx.record(Change::Maintenance(MaintenanceChange::Reactivate(old)));
 }
 
 /// Checks that a list has no machine twice and is not too long.

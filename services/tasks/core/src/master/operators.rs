@@ -1,165 +1,96 @@
-//! Operator requests: weights, quotas, reservations, and the removal of agents and frameworks.
+//! Passes each order of an operator to the part that carries it out, and sets weights and quotas.
 
 use alloc::format;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use super::Master;
+use super::apps::{definitions, runs};
+use super::context::Context;
+use super::{Master, maintenance, reservations};
 use crate::registry::Change;
-use crate::{Admission, AgentId, Order, Refusal, Resources, Rules, Standing};
+use crate::{Order, Refusal, Role, Standing, Text};
 
 /// Maximum roles with a weight, and maximum roles with a quota.
 const MAX_ROLES: usize = 1_000;
-/// Maximum reservations per agent, counting each role's part of each resource.
-const MAX_RESERVATIONS: usize = 64;
 
-fn no_agent(id: &AgentId) -> Refusal {
-    Refusal::Unknown(format!("there is no agent {id}"))
-}
-
-impl<R: Rules> Master<R> {
+impl Master {
     pub(super) fn order(&mut self, order: &Order) -> Result<(), Refusal> {
-        let registry = &self.cluster.registry;
-        let too_many =
-            || Refusal::Conflict(format!("{MAX_ROLES} roles may have weights or quotas"));
+        let cx = &mut self.cx;
         match order {
-            Order::Weights(weights) => {
-                if weights.iter().any(|(_, weight)| *weight == 0) {
-                    return Err(Refusal::Invalid("a weight must be at least 0.001".into()));
-                }
-                let new = weights.iter().filter(|(role, _)| !registry.weights.contains_key(role));
-                (registry.weights.len() + new.count() <= MAX_ROLES)
-                    .then_some(())
-                    .ok_or_else(too_many)?;
-                weights
-                    .iter()
-                    .for_each(|(role, weight)| self.record(Change::Weight(role.clone(), *weight)));
-            }
-            Order::Quotas(quotas) => {
-                let new = quotas.iter().filter(|(role, _)| !registry.quotas.contains_key(role));
-                (registry.quotas.len() + new.count() <= MAX_ROLES)
-                    .then_some(())
-                    .ok_or_else(too_many)?;
-                quotas.iter().for_each(|(role, limits)| {
-                    self.record(Change::Quota(role.clone(), limits.clone()));
-                });
-                // Outstanding offers may exceed the new limits.
-                let is_hit = |id: &&_| {
-                    self.cluster
-                        .info(id)
-                        .roles
-                        .iter()
-                        .any(|named| quotas.iter().any(|(role, _)| role == named))
-                };
-                let hit: Vec<_> = self.cluster.frameworks.keys().filter(is_hit).cloned().collect();
-                hit.iter().for_each(|id| self.rescind_of(id));
-            }
+            Order::Weights(weights) => set_weights(cx, weights)?,
+            Order::Quotas(quotas) => set_quotas(cx, quotas)?,
             Order::Reserve(id, resources) | Order::Unreserve(id, resources) => {
-                self.change_reservation(id, resources, order)?;
+                reservations::order(cx, id, resources, order)?;
             }
-            Order::MarkGone(id) => {
-                if registry.agents.get(id).ok_or_else(|| no_agent(id))?.standing != Standing::Gone {
-                    self.mark(id, Standing::Gone);
-                }
-            }
-            Order::Teardown(id) if self.cluster.frameworks.contains_key(id) => {
+            Order::MarkGone(id) => match cx.cluster.registry.agents.get(id) {
+                None => return Err(Refusal::Unknown(format!("there is no agent {id}"))),
+                Some(admission) if admission.standing == Standing::Gone => {}
+                Some(_) => self.mark(id, Standing::Gone),
+            },
+            Order::Teardown(id) if cx.cluster.frameworks.contains_key(id) => {
                 self.remove_framework(id);
             }
             Order::Teardown(id) => {
                 return Err(Refusal::Unknown(format!("there is no framework {id}")));
             }
-            Order::Run { spec, options } => self.run(spec, options)?,
-            Order::Scale(name, instances) => self.scale(name, *instances)?,
-            Order::Apply { spec, settings, options } => self.apply(spec, *settings, options)?,
-            Order::Trigger(name, at_ms) => self.trigger(name, *at_ms)?,
+            Order::Run { spec, options } => self.apps().run(spec, options)?,
+            Order::Scale(name, instances) => self.apps().scale(name, *instances)?,
+            Order::Apply { spec, settings, options } => {
+                self.apps().apply(spec, *settings, options)?;
+            }
+            Order::Trigger(name, at_ms) => runs::trigger(cx, name, *at_ms)?,
             Order::Restart { name, generation, abandons_volumes } => {
-                self.restart(name, *generation, *abandons_volumes)?;
+                self.apps().restart(name, *generation, *abandons_volumes)?;
             }
-            Order::Rollback(name, version) => self.roll_back(name, *version)?,
+            Order::Rollback(name, version) => self.apps().roll_back(name, *version)?,
             Order::KeepVersions(name, count) => {
-                let kept = self.app(name)?.extras.kept.versions.iter().take(*count);
-                self.keep_versions(name, kept.cloned().collect());
+                let kept = cx.cluster.app(name)?.extras.kept.versions.iter().take(*count);
+                definitions::keep_versions(cx, name, kept.cloned().collect());
             }
-            Order::ChangeOwner { name, from, to } => self.change_owner(name, from, to.as_ref())?,
-            Order::Forget(name) => self.forget_app(name)?,
-            Order::Maintenance(order) => self.order_maintenance(order)?,
+            Order::ChangeOwner { name, from, to } => {
+                definitions::change_owner(cx, name, from, to.as_ref())?;
+            }
+            Order::Forget(name) => self.apps().forget(name)?,
+            Order::Maintenance(order) => maintenance::order(cx, order)?,
         }
-        self.needs_allocation = true;
+        self.cx.needs_allocation = true;
         Ok(())
     }
+}
 
-    fn change_reservation(
-        &mut self,
-        id: &AgentId,
-        resources: &Resources,
-        order: &Order,
-    ) -> Result<(), Refusal> {
-        let agent = self.cluster.agents.get(id).ok_or_else(|| no_agent(id))?;
-        if agent.link.is_none() {
-            return Err(Refusal::Conflict(format!("agent {id} is not connected")));
-        }
-        if resources.iter().any(|resource| resource.role.is_none()) {
-            return Err(Refusal::Invalid("each resource must name a role".into()));
-        }
-        self.count(id);
-        let agent = &self.cluster.agents[id];
-        let mut unused = agent.free.clone();
-        agent.offers.values().for_each(|offer| unused.add(&offer.resources));
-        let is_done = match order {
-            Order::Reserve(..) => self.reserve(id, &mut unused, resources),
-            _ => self.unreserve(id, &mut unused, resources),
-        };
-        if !is_done {
-            let why = format!("agent {id} has {unused} unused, or too many reservations");
-            return Err(Refusal::Conflict(why));
-        }
-        self.rescind_at(id);
-        Ok(())
+fn check_roles(count: usize) -> Result<(), Refusal> {
+    if count > MAX_ROLES {
+        return Err(Refusal::Conflict(format!("{MAX_ROLES} roles may have weights or quotas")));
+    }
+    Ok(())
+}
+
+fn set_weights(cx: &mut Context, weights: &[(Role, u64)]) -> Result<(), Refusal> {
+    if weights.iter().any(|(_, weight)| *weight == 0) {
+        return Err(Refusal::Invalid("a weight must be at least 0.001".into()));
+    }
+    let known = &cx.cluster.registry.weights;
+    check_roles(
+        known.len() + weights.iter().filter(|(role, _)| !known.contains_key(role)).count(),
+    )?;
+    for (role, weight) in weights {
+        cx.record(Change::Weight(role.clone(), *weight));
+    }
+    Ok(())
+}
+
+fn set_quotas(cx: &mut Context, quotas: &[(Role, Vec<(Text, u64)>)]) -> Result<(), Refusal> {
+    let known = &cx.cluster.registry.quotas;
+    check_roles(known.len() + quotas.iter().filter(|(role, _)| !known.contains_key(role)).count())?;
+    for (role, limits) in quotas {
+        cx.record(Change::Quota(role.clone(), limits.clone()));
     }
 
-    /// Creates the reservations `reserved` from the unreserved resources in `pool`, if they
-    /// suffice.
-    pub(super) fn reserve(
-        &mut self,
-        id: &AgentId,
-        pool: &mut Resources,
-        reserved: &Resources,
-    ) -> bool {
-        let mut all = self.cluster.admission(id).reserved.clone();
-        all.add(reserved);
-        // Role by role, so that two cannot have the same port.
-        let mut rest = pool.clone();
-        let is_possible = reserved.iter().all(|resource| {
-            let one: Resources = [resource.clone()].into_iter().collect();
-            resource.role.as_deref() != Some("*") && rest.take(&one.reserved_for(None))
-        });
-        if !is_possible || all.iter().count() > MAX_RESERVATIONS {
-            return false;
-        }
-        *pool = rest;
-        pool.add(reserved);
-        self.set_reserved(id, all);
-        true
+    // Outstanding offers may exceed the new limits.
+    let has_quota = |role: &Role| quotas.iter().any(|(limited, _)| limited == role);
+    let frameworks = cx.cluster.frameworks.keys();
+    let hit = frameworks.filter(|id| cx.cluster.info(id).roles.iter().any(has_quota));
+    for id in hit.cloned().collect::<Vec<_>>() {
+        cx.rescind_of(&id);
     }
-
-    /// Releases the reservations `reserved`, if `pool` has them.
-    pub(super) fn unreserve(
-        &mut self,
-        id: &AgentId,
-        pool: &mut Resources,
-        reserved: &Resources,
-    ) -> bool {
-        let is_possible = pool.take(reserved);
-        if is_possible {
-            pool.add(&reserved.reserved_for(None));
-            self.set_reserved(id, self.cluster.admission(id).reserved.without(reserved));
-        }
-        is_possible
-    }
-
-    fn set_reserved(&mut self, id: &AgentId, reserved: Resources) {
-        let admission = Admission { reserved, ..(**self.cluster.admission(id)).clone() };
-        self.record(Change::Agent(id.clone(), Arc::new(admission)));
-        self.changed.insert(id.clone());
-    }
+    Ok(())
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use synod_engine::Sound;
 use synod_tasks_core::agent::{Agent, Effect, Input};
 use synod_tasks_core::{Container, ContainerId, Launch, Order, State, Task, ToAgent, ToMaster};
 use synod_tasks_sim::{Simulation, app, executor, resources};
@@ -58,14 +57,14 @@ fn a_launch_that_was_refused_just_before_a_crash_is_dropped() {
     let tasks = vec![(task.clone(), "{}".into())];
     let launch = Launch { container, is_new: true, framework: "{}".into(), tasks, is_group: false };
 
-    let mut agent = Agent::new(Sound, info.clone(), Vec::new(), 1, 0);
+    let mut agent = Agent::new(info.clone(), Vec::new(), 1, 0);
     agent.step(0, Input::Connected);
     agent.step(0, Input::Trouble(Some("the disk is full".into())));
     agent.step(0, Input::Master(ToAgent::Launch(launch.into())));
     let (mut records, _) = agent.take();
     records.pop();
 
-    let mut agent = Agent::new(Sound, info, records, 2, 0);
+    let mut agent = Agent::new(info, records, 2, 0);
     agent.step(0, Input::Connected);
     agent.step(0, Input::Master(ToAgent::Kill { task: task.key.clone(), grace_ms: None }));
     let is_dropped = |effect: &Effect| matches!(effect, Effect::Master(ToMaster::Report(report)) if report.status.state == State::Dropped);

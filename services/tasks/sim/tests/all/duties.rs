@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::{Batch, Epoch, Index, Payload};
-use synod_engine::{Instant, Sound};
+use synod_engine::Instant;
 use synod_replica::{Duties, Effect, Outbox, Replica};
 use synod_tasks_core::agent::{self, Agent};
 use synod_tasks_core::master::Input;
@@ -75,7 +75,7 @@ fn a_master_wakes_once_a_second_until_it_has_an_app() {
 fn an_agent_without_containers_needs_ticks_only_for_pings_and_a_silent_master() {
     let (resources, attributes) = (Resources::default(), [].into());
     let info = AgentInfo { hostname: "a".into(), resources, attributes, isolation: "".into() };
-    let mut agent = Agent::new(Sound, info.into(), Vec::new(), 1, 0);
+    let mut agent = Agent::new(info.into(), Vec::new(), 1, 0);
     agent.step(500, agent::Input::Connected);
     agent.step(700, agent::Input::Tick);
     agent.take();

@@ -22,7 +22,7 @@ use crate::agent::{Agent, PING_MS};
 use crate::app::MAX_PAUSE_MS;
 use crate::task::RestartPermit;
 use crate::{
-    ContainerId, Json, Launch, Restart, Rules, Source, State, Status, TaskKey, ToExecutor, ToMaster,
+    ContainerId, Json, Launch, Restart, Source, State, Status, TaskKey, ToExecutor, ToMaster,
 };
 
 /// Pause before the first restart. It outlasts an election, because a master can choose a better
@@ -58,7 +58,7 @@ impl Restarts {
     }
 }
 
-impl<R: Rules> Agent<R> {
+impl Agent {
     pub(in crate::agent) fn runs_app(&self, id: ContainerId) -> bool {
         self.state.containers.get(&id).is_some_and(|(container, _)| container.is_of_app())
     }

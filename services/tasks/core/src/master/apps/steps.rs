@@ -1,17 +1,15 @@
-//! The steps of one instance. An instance has its latest task, and possibly a previous one that the
-//! latest replaces. Updates, rollbacks and drains all use these steps.
+//! Decides the next step of one instance, and changes nothing. An instance has its latest task, and
+//! possibly a previous one that the latest replaces. Updates, rollbacks and drains all use these steps.
 
 use alloc::collections::VecDeque;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 
-use super::Master;
-use crate::app::{OVERDUE, Phase};
-use crate::registry::{Change, Instance};
-use crate::{App, AppName, Obstacle, Restart, RolloutState, Rules, Slot, State};
+use synod_engine::Without;
 
-enum Step {
+use crate::app::Phase;
+use crate::master::liveness::Liveness;
+use crate::{App, Cluster, Obstacle, Restart, Rules, Slot, State};
+
+pub(super) enum Step {
     /// The latest task has been healthy for long enough. The previous one stops.
     Promote,
     /// The replacement is abandoned, and the previous task becomes the latest again.
@@ -28,44 +26,18 @@ enum Step {
     GiveUp,
 }
 
-impl<R: Rules> Master<R> {
-    /// Records the tasks of an instance, and stops those that are no longer wanted.
-    pub(super) fn set_instance(
-        &mut self,
-        name: &AppName,
-        instance: u32,
-        latest: &Slot,
-        previous: Option<&Slot>,
-    ) {
-        let app = &self.cluster.registry.apps[name];
-        let before = app.slots.get(&instance);
-        let tasks = before.into_iter().chain(app.previous.get(&instance));
-        let tasks: Vec<_> = tasks.map(|slot| (slot.agent.clone(), slot.task.key.clone())).collect();
-        let change = Instance::new(latest, previous);
-        self.record(Change::Instance(name.clone(), instance, change.into()));
-        for (agent, key) in tasks {
-            if self.cluster.wanted_slot(&key).is_none() {
-                self.stop_task(&agent, &key);
-            }
-        }
+pub(super) struct Planner<'a> {
+    cluster: &'a Cluster,
+    liveness: &'a Liveness,
+    rules: Without,
+}
+
+impl<'a> Planner<'a> {
+    pub(super) fn new(cluster: &'a Cluster, liveness: &'a Liveness, rules: Without) -> Self {
+        Self { cluster, liveness, rules }
     }
 
-    /// Takes the next step of each instance of an app.
-    pub(super) fn advance_instances(&mut self, name: &AppName) {
-        let app = &self.cluster.registry.apps[name];
-        let version = app.version();
-        let steps = app.slots.iter().filter_map(|(instance, slot)| {
-            Some((*instance, self.next_step(app, *instance, slot)?))
-        });
-        for (instance, step) in steps.collect::<Vec<_>>() {
-            // A step may start a rollback, which takes its own steps.
-            if self.cluster.registry.apps[name].version() == version {
-                self.take_step(name, instance, &step);
-            }
-        }
-    }
-
-    fn next_step(&self, app: &App, instance: u32, slot: &Slot) -> Option<Step> {
+    pub(super) fn next_step(&self, app: &App, instance: u32, slot: &Slot) -> Option<Step> {
         let previous = app.previous.get(&instance);
         if instance >= app.instances {
             return (slot.is_wanted() || previous.is_some()).then_some(Step::Stop);
@@ -101,32 +73,6 @@ impl<R: Rules> Master<R> {
         }
     }
 
-    fn take_step(&mut self, name: &AppName, instance: u32, step: &Step) {
-        let app = &self.cluster.registry.apps[name];
-        let slot = app.slots[&instance].clone();
-        let latest = match step {
-            Step::Promote => {
-                self.note_progress(name);
-                Slot { phase: Phase::Ready, ..slot }
-            }
-            Step::Restore => app.previous[&instance].clone(),
-            Step::Stop if slot.end.is_none() => Slot { phase: Phase::Stopping, ..slot },
-            Step::Stop | Step::Retire => slot,
-            Step::TimeOut => return self.time_out(name, instance),
-            Step::GiveUp => {
-                let why = "its agent was unreachable for longer than replace_after";
-                let status = self.status(State::Gone, "REASON_AGENT_REMOVED", why);
-                return self.end_task(name, instance, &status);
-            }
-            Step::Abandon => {
-                let why = "its agent became unreachable while it was being stopped";
-                let status = self.status(State::Killed, "REASON_AGENT_REMOVED", why);
-                return self.end_task(name, instance, &status);
-            }
-        };
-        self.set_instance(name, instance, &latest, None);
-    }
-
     /// Whether a replacement has become pointless: the update or the drain was cancelled, or the
     /// new task would itself have to be replaced.
     fn should_restore(&self, app: &App, latest: &Slot, previous: &Slot) -> bool {
@@ -149,8 +95,8 @@ impl<R: Rules> Master<R> {
     fn has_proved_healthy(&self, app: &App, slot: &Slot) -> bool {
         let confirmed_ms = || {
             let agent = self.cluster.agents.get(&slot.agent).filter(|view| view.link.is_some())?;
-            let since_ms = agent.healthy_since_ms.get(&slot.task.key)?;
-            self.last_received_ms.get(&slot.agent)?.checked_sub(*since_ms)
+            let since_ms = agent.tasks.healthy_since_ms(&slot.task.key)?;
+            self.liveness.last_received_ms().get(&slot.agent)?.checked_sub(since_ms)
         };
         !self.rules.replacements_are_awaited()
             || confirmed_ms().is_some_and(|ms| ms >= app.settings().min_healthy_ms)
@@ -158,7 +104,7 @@ impl<R: Rules> Master<R> {
 
     /// Whether a starting task has missed its deadline. Apps of `run` have none.
     fn is_overdue(&self, app: &App, slot: &Slot) -> bool {
-        let cluster = &self.cluster;
+        let cluster = self.cluster;
         app.deployment.is_some()
             && cluster.now_ms >= slot.since_ms.max(cluster.since_ms) + app.settings().deadline_ms
             && app.spec.restart != Restart::Never
@@ -169,35 +115,9 @@ impl<R: Rules> Master<R> {
             && !cluster.is_restarting(&slot.agent)
     }
 
-    /// Gives up a task that is not healthy in time, and tries another agent. If there is no other,
-    /// the update fails, and the task may keep starting.
-    fn time_out(&mut self, name: &AppName, instance: u32) {
-        let app = &self.cluster.registry.apps[name];
-        let slot = &app.slots[&instance];
-        let why = format!("it was not healthy within {}", duration(app.settings().deadline_ms));
-        let mut others = self.cluster.eligible_agents(&app.spec).filter(|id| **id != slot.agent);
-        let can_move = app.home(instance).is_none() && others.next().is_some();
-        drop(others);
-        if can_move {
-            self.end_task(name, instance, &self.status(State::Failed, OVERDUE, &why));
-        } else if app.is_in(RolloutState::Updating) {
-            let task = slot.task.key.1.clone();
-            self.fail_update(name, &format!("{task} missed its deadline: {why}"), Some(task));
-        }
-    }
-
-    /// Stops one old task before its replacement starts, if only that makes room and the app
-    /// allows it.
-    pub(super) fn make_room(&mut self, name: &AppName, waiting: &VecDeque<u32>) {
-        let Some(instance) = self.instance_to_vacate(&self.cluster.registry.apps[name], waiting)
-        else {
-            return;
-        };
-        self.take_step(name, instance, &Step::Stop);
-    }
-
-    fn instance_to_vacate(&self, app: &App, waiting: &VecDeque<u32>) -> Option<u32> {
-        let (cluster, spec) = (&self.cluster, &app.spec);
+    /// The instance whose old task should stop to make room for one of the `waiting`.
+    pub(super) fn instance_to_vacate(&self, app: &App, waiting: &VecDeque<u32>) -> Option<u32> {
+        let (cluster, spec) = (self.cluster, &app.spec);
         let old_task = |instance: u32| app.tasks_of(instance).next();
         if cluster.awaited > 0 || !waiting.iter().any(|instance| old_task(*instance).is_some()) {
             return None;
@@ -252,9 +172,10 @@ impl<R: Rules> Master<R> {
                 .tasks_of(*instance)
                 .any(|slot| slot.phase == Phase::Ready && self.cluster.is_serving(slot)),
         };
-        let unavailable = match self.rules.unavailable_instances_are_counted() {
-            true => (0..app.instances).filter(|instance| !is_available(instance)).count(),
-            false => 0,
+        let unavailable = if self.rules.unavailable_instances_are_counted() {
+            (0..app.instances).filter(|instance| !is_available(instance)).count()
+        } else {
+            0
         };
         unavailable < allowed as usize
     }
@@ -263,12 +184,34 @@ impl<R: Rules> Master<R> {
     fn is_releasing_resources(&self, app: &App) -> bool {
         let connected = self.cluster.agents.values().filter(|agent| agent.link.is_some());
         connected
-            .flat_map(|agent| agent.stopping.iter().filter_map(|key| agent.tasks.get(key)))
+            .flat_map(|agent| agent.tasks.unlisted())
             .any(|report| report.is_live() && *report.task.name == *app.spec.name)
     }
 }
 
-/// A duration for messages.
-pub(super) fn duration(ms: u64) -> String {
-    if ms.is_multiple_of(1_000) { format!("{} s", ms / 1_000) } else { format!("{ms} ms") }
+#[cfg(test)]
+mod tests {
+    use alloc::sync::Arc;
+
+    use super::*;
+    use crate::samples::{app, report, slot};
+    use crate::{AgentId, BUILT_IN, Link, Policy};
+
+    #[test]
+    fn only_messages_of_the_agent_count_as_healthy_time() {
+        let app = App::new(app(1), 1);
+        let id = AgentId::from("a");
+        let mut cluster = Cluster::new(Arc::default(), Policy::default(), 60_000);
+        cluster.agents.add(&id);
+        cluster.agents.connect(&id, Link(1), (1, 1));
+        cluster.agents.tasks_mut(&id).store(report(BUILT_IN, "web.0.1", State::Running), 0);
+        let step_after = |received_ms| {
+            let liveness = Liveness::new(cluster.agents.keys(), received_ms);
+            Planner::new(&cluster, &liveness, Without::default()).next_step(&app, 0, &slot("a"))
+        };
+
+        let min_healthy_ms = app.settings().min_healthy_ms;
+        assert!(step_after(min_healthy_ms - 1).is_none());
+        assert!(matches!(step_after(min_healthy_ms), Some(Step::Promote)));
+    }
 }
