@@ -10,7 +10,6 @@ use std::fs;
 
 use adler2::adler32_slice;
 use libfuzzer_sys::fuzz_target;
-use synod_engine::Sound;
 use synod_fuzz::{heap, input};
 use synod_zookeeper_core::jute::Writer;
 use synod_zookeeper_core::{
@@ -63,8 +62,8 @@ fn encode(request: &Request<'_>) -> Vec<u8> {
 
 /// Sends the frames in one session, and returns the resulting state.
 fn serve(frames: &[&[u8]]) -> State {
-    let mut server = Server::new(Config::default(), Sound);
-    let mut follower = Server::new(Config::default(), Sound);
+    let mut server = Server::new(Config::default());
+    let mut follower = Server::new(Config::default());
     server.set_mode(Mode::Serving);
     let handshake = Handshake { timeout_ms: 10_000, ..Handshake::default() };
     let id = server.connect(handshake, [7; 16], Vec::new());

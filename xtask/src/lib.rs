@@ -10,6 +10,7 @@
 //! | [`shape`] | files start with a header comment; files and functions stay small |
 //! | [`reach`] | every source file is compiled, every test and script can run |
 //! | [`purity`] | pure crates name nothing impure |
+//! | [`rules`] | only simulations and tests disable a safety rule |
 //! | [`assertions`] | crates with `unsafe` or debug assertions are tested with them |
 //! | [`words`] | no markers of unfinished work, no machine-specific paths |
 //! | [`published`] | published crates can be packaged, and describe themselves |
@@ -28,6 +29,7 @@ pub mod published;
 pub mod purity;
 pub mod reach;
 pub mod repository;
+pub mod rules;
 pub mod shape;
 pub mod site;
 pub mod words;
@@ -59,6 +61,7 @@ pub fn tidy(root: &Path) -> Result<Vec<Finding>, ReadError> {
         reach::check,
         assertions::check,
         purity::check,
+        rules::check,
         published::check,
         words::check,
         links::check,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use synod_engine::{Engine, Input, Instant, LinkState, NodeId, Sound, Token};
+use synod_engine::{Engine, Input, Instant, LinkState, NodeId, Token};
 use synod_store_core::{
     Call, Command, Config, DEFAULT_KEYSPACE, Disk, DiskIncarnation, Event, Fault, Members, Message,
     Operation, Replica, Request, Ring, Store, Tuning, Visitor,
@@ -67,7 +67,7 @@ struct Server {
 
 impl Server {
     fn new(id: NodeId) -> Self {
-        let config = Config::new(id, Sound);
+        let config = Config::new(id);
         // Real incarnations are random, which sets the size of a ring on the wire.
         let incarnation = DiskIncarnation(synod_codec::hash(&id.0.to_le_bytes()));
         Self {

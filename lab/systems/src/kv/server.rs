@@ -8,7 +8,7 @@ use synod_consensus::{
     Batch, Event as LogEvent, Index, Payload, Refusal, ReplicatedLog, Request, Role, Scripted,
     StateMachine,
 };
-use synod_engine::{Effect, Engine, Input, NodeId, To, Token, When, Without};
+use synod_engine::{Effect, Engine, Input, NodeId, To, Token, When};
 use synod_kv_core::Store;
 use synod_kv_core::limits::{MAX_LEASE_MS, MAX_TICK_MS, MIN_LEASE_MS};
 use synod_kv_core::message::{Answer, Command, Query, Rejected, Response, SessionId};
@@ -23,7 +23,7 @@ const SHOWN_ENTRIES: usize = 40;
 pub(super) struct Server {
     pub(super) log: Log,
     /// Lost in a crash, and rebuilt from the log with its table of duplicates.
-    store: Store<Without>,
+    store: Store,
     /// The requests that this server has passed to its log.
     waiting: BTreeMap<Token, Call>,
     last_token: u64,

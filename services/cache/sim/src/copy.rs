@@ -42,8 +42,8 @@ impl Connection {
 
 #[derive(Clone)]
 pub(crate) enum Role {
-    Primary(Box<Primary<Without>>),
-    Replica(Replica<Without>),
+    Primary(Box<Primary>),
+    Replica(Replica),
 }
 
 #[derive(Clone)]
@@ -81,7 +81,7 @@ impl ShardCopy {
             id,
             rules,
             keys: Keys::default(),
-            role: Role::Replica(Replica::new(rules)),
+            role: Role::Replica(Replica::with_rules(rules)),
             assignment: Assignment::default(),
             map: Arc::default(),
             swept_version: 0,
@@ -94,7 +94,7 @@ impl ShardCopy {
         }
     }
 
-    pub(crate) fn primary(&self) -> Option<&Primary<Without>> {
+    pub(crate) fn primary(&self) -> Option<&Primary> {
         match &self.role {
             Role::Primary(primary) => Some(primary),
             Role::Replica(_) => None,
@@ -144,10 +144,11 @@ impl ShardCopy {
 
     /// Demotes the copy, and promotes it if it has an epoch.
     fn change_role(&mut self, context: &mut Context<'_>, epoch: Option<u64>) {
-        let replica = match mem::replace(&mut self.role, Role::Replica(Replica::new(self.rules))) {
-            Role::Primary(primary) => primary.demote(),
-            Role::Replica(replica) => replica,
-        };
+        let replica =
+            match mem::replace(&mut self.role, Role::Replica(Replica::with_rules(self.rules))) {
+                Role::Primary(primary) => primary.demote(),
+                Role::Replica(replica) => replica,
+            };
         self.held.clear();
         self.feeds.clear();
         (self.export, self.import, self.swept_version) = (None, None, 0);

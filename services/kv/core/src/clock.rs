@@ -15,7 +15,6 @@ use synod_replica::Orders;
 use crate::lease_timers::{LeaseRequest, LeaseTimers};
 use crate::message::{Command, Response};
 use crate::mvcc::{Done, Output};
-use crate::rules::Rules;
 use crate::store::Store;
 
 /// Interval between ticks. Sessions last tens of seconds.
@@ -86,12 +85,7 @@ impl Clock {
     }
 
     /// Does the work of a timer that has fired.
-    pub fn fired<R: Rules>(
-        &mut self,
-        store: &Store<R>,
-        timer: ClockTimer,
-        orders: &mut Orders<ClockTimer>,
-    ) {
+    pub fn fired(&mut self, store: &Store, timer: ClockTimer, orders: &mut Orders<ClockTimer>) {
         match timer {
             ClockTimer::Tick => self.tick(store, orders),
             ClockTimer::Leases if self.ticks_in_flight >= STALL_TICKS => {}
@@ -105,9 +99,9 @@ impl Clock {
     }
 
     /// See [`LeaseTimers::answer`].
-    pub fn answer<R: Rules>(
+    pub fn answer(
         &mut self,
-        store: &Store<R>,
+        store: &Store,
         request: LeaseRequest,
         orders: &Orders<ClockTimer>,
     ) -> Option<Done> {
@@ -119,7 +113,7 @@ impl Clock {
         orders.set_timer(ClockTimer::Tick, TICK_INTERVAL);
     }
 
-    fn tick<R: Rules>(&mut self, store: &Store<R>, orders: &mut Orders<ClockTimer>) {
+    fn tick(&mut self, store: &Store, orders: &mut Orders<ClockTimer>) {
         let is_needed = store.sessions() + store.leases() > 0;
         self.ticked_until = self.ticked_until.filter(|_| is_needed);
         let Some(ticked_until) = self.ticked_until else { return };

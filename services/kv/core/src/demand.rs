@@ -11,7 +11,6 @@ use crate::message::{self, Action, Command, Span};
 use crate::mvcc::{Change, Delete, Import, KeyValue, Op, Put, Txn, Write};
 use crate::past::Lookup;
 use crate::reads::Budget;
-use crate::rules::Rules;
 use crate::{Store, wire};
 
 /// The memory of a key beside its bytes: its record, and its share of a half-filled tree node.
@@ -124,7 +123,7 @@ impl Demand {
     }
 }
 
-impl<R: Rules> Store<R> {
+impl Store {
     /// Estimates the time to apply an encoded command now, in examined keys. The estimate itself
     /// examines a small multiple of `max_keys`, so a result above that is only a lower bound.
     ///

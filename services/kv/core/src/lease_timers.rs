@@ -117,12 +117,7 @@ impl LeaseTimers {
 
     /// Answers `request`, for which a majority has confirmed this node's leadership. `None` if a
     /// renewal must go through the log, or the lease does not exist.
-    pub fn answer<R: Rules>(
-        &mut self,
-        store: &Store<R>,
-        request: LeaseRequest,
-        now: Instant,
-    ) -> Option<Done> {
+    pub fn answer(&mut self, store: &Store, request: LeaseRequest, now: Instant) -> Option<Done> {
         let fence = store.keys.leases.fence.map(|fence| fence.epoch);
         if fence != Some(self.epoch) || !self.is_running {
             return None;
@@ -135,7 +130,7 @@ impl LeaseTimers {
         Some(Done { revision: store.revision(), output })
     }
 
-    fn renew<R: Rules>(&mut self, store: &Store<R>, id: LeaseId, now: Instant) -> Option<Output> {
+    fn renew(&mut self, store: &Store, id: LeaseId, now: Instant) -> Option<Output> {
         let lease = store.keys.leases.get(id).ok()?;
         if !lease.is_kept_alive || store.clock_ms() > lease.renewable_until_ms() {
             return None;
@@ -153,7 +148,7 @@ impl LeaseTimers {
         Some(Output::Renewed { lease: id, ttl_s: lease.ttl_s })
     }
 
-    fn describe<R: Rules>(&self, store: &Store<R>, id: LeaseId, now: Instant) -> Option<LeaseInfo> {
+    fn describe(&self, store: &Store, id: LeaseId, now: Instant) -> Option<LeaseInfo> {
         let leases = &store.keys.leases;
         let mut info = leases.describe(id, false, store.clock_ms(), &mut Budget(0)).ok()?;
 
@@ -189,7 +184,7 @@ impl LeaseTimers {
     }
 
     /// Returns the encoded commands to propose now. They may get lost.
-    pub fn due<R: Rules>(&mut self, store: &Store<R>, now: Instant) -> Vec<Bytes> {
+    pub fn due(&mut self, store: &Store, now: Instant) -> Vec<Bytes> {
         let (leases, changed) = (&store.keys.leases, mem::take(&mut self.changed));
         let fence = leases.fence.map(|fence| fence.epoch);
         if fence != Some(self.epoch) {
@@ -213,7 +208,7 @@ impl LeaseTimers {
     }
 
     /// The expiry of one batch of the leases whose deadline has passed.
-    fn expire<R: Rules>(&mut self, store: &Store<R>, now: Instant) -> Option<Bytes> {
+    fn expire(&mut self, store: &Store, now: Instant) -> Option<Bytes> {
         let mut leases = Vec::new();
         let mut deleted_keys = 0;
         while now >= self.not_before
@@ -239,7 +234,7 @@ impl LeaseTimers {
     }
 
     /// Counts the lease's time to live from `start`, or forgets a lease that has ended.
-    fn restart<R: Rules>(&mut self, store: &Store<R>, id: LeaseId, start: Instant) {
+    fn restart(&mut self, store: &Store, id: LeaseId, start: Instant) {
         let ttl = store.keys.leases.get(id).ok().map(|lease| Duration::from_secs(lease.ttl_s));
         let timer = ttl.map(|ttl| Timer {
             deadline: start + shortened(store, ttl),
@@ -250,7 +245,7 @@ impl LeaseTimers {
     }
 
     /// Continues a lease whose last renewal this leader did not time.
-    fn take_over<R: Rules>(&mut self, store: &Store<R>, id: LeaseId, now: Instant) {
+    fn take_over(&mut self, store: &Store, id: LeaseId, now: Instant) {
         let lease = store.keys.leases.get(id).expect("the id is from the table");
         let renewed_ms = lease.latest_renewal_ms(store.clock_ms());
         let elapsed_ms = store.clock_ms().saturating_sub(renewed_ms + CLOCK_ERROR_MS);
@@ -279,7 +274,7 @@ impl LeaseTimers {
 }
 
 /// Applies the injected bug that ends leases early, if the store has it.
-fn shortened<R: Rules>(store: &Store<R>, time: Duration) -> Duration {
+fn shortened(store: &Store, time: Duration) -> Duration {
     if store.rules.leases_last_their_ttl() { time } else { time / 2 }
 }
 

@@ -14,6 +14,7 @@ use alloc::vec::Vec;
 
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
+use synod_engine::Without;
 
 use crate::limits::{
     CROWDED_SESSIONS, MAX_KEPT_BYTES, MAX_LEASE_MS, MAX_SESSIONS, MAX_TICK_MS, MAX_UNANSWERED,
@@ -215,7 +216,7 @@ impl Session {
     }
 
     /// Looks up the status of a command number.
-    pub(crate) fn known<R: Rules>(&self, number: u64, rules: R) -> Known {
+    pub(crate) fn known(&self, number: u64, rules: Without) -> Known {
         if number < self.answered_below {
             return Known::Acknowledged;
         }

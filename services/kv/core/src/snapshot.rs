@@ -88,7 +88,7 @@ struct Trailer {
 }
 
 /// The pieces that describe `store`.
-pub(crate) fn write<R: Rules>(store: &Store<R>) -> impl Iterator<Item = Bytes> {
+pub(crate) fn write(store: &Store) -> impl Iterator<Item = Bytes> {
     let sessions = store
         .sessions
         .iter()
@@ -149,7 +149,7 @@ fn one_frame<T: Serialize + ?Sized>(kind: u8, content: &T) -> Vec<u8> {
     out
 }
 
-fn header<R: Rules>(store: &Store<R>) -> Vec<u8> {
+fn header(store: &Store) -> Vec<u8> {
     let summary = Summary {
         clock_ms: store.clock_ms(),
         revision: store.revision(),
@@ -167,7 +167,7 @@ fn header<R: Rules>(store: &Store<R>) -> Vec<u8> {
 }
 
 /// Number of sessions to include in a snapshot.
-fn session_count<R: Rules>(store: &Store<R>) -> usize {
+fn session_count(store: &Store) -> usize {
     if store.rules.sessions_in_snapshot() { store.sessions() } else { 0 }
 }
 

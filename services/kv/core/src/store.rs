@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use synod_codec::decode;
 use synod_consensus::{Index, RestoreError, StateMachine};
-use synod_engine::Sound;
+use synod_engine::Without;
 use synod_lifecycle::ClusterState;
 
 use crate::compare::Cost;
@@ -25,8 +25,8 @@ use crate::wire;
 
 /// The store: its keys and its sessions.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Store<R: Rules = Sound> {
-    pub(crate) rules: R,
+pub struct Store {
+    pub(crate) rules: Without,
     pub(crate) keys: Keys,
     pub(crate) sessions: Sessions,
     /// Kept here because the store's log also holds the list of members.
@@ -47,14 +47,11 @@ impl Store {
         store.cluster_mut().level = mvcc::LEVEL;
         store
     }
-}
 
-impl<R: Rules> Store<R> {
-    /// Replaces the rules. Stores restored from this one inherit them.
+    /// Disables rules, for simulations and tests. Stores restored from this one inherit them.
     #[must_use]
-    pub fn with_rules<Q: Rules>(self, rules: Q) -> Store<Q> {
-        let Self { rules: _, keys, sessions, cluster } = self;
-        Store { rules, keys, sessions, cluster }
+    pub fn with_rules(self, rules: Without) -> Self {
+        Self { rules, ..self }
     }
 
     /// The state of the whole cluster. Clients see none of it among the keys.
@@ -280,7 +277,7 @@ impl<R: Rules> Store<R> {
     }
 }
 
-impl<R: Rules> StateMachine for Store<R> {
+impl StateMachine for Store {
     type Response = Response;
     type Query = Query;
     type Answer = Answer;

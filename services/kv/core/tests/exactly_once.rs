@@ -7,23 +7,23 @@ use std::collections::BTreeSet;
 use crate::client::{append, bytes};
 use synod_codec::encode;
 use synod_consensus::{Index, StateMachine};
-use synod_engine::{Random, Sound, Without};
+use synod_engine::{Random, Without};
 use synod_error::{ErrorMessage, bail, message};
 use synod_kv_core::Store;
 use synod_kv_core::limits::MIN_LEASE_MS;
 use synod_kv_core::message::{Answer, Command, Query, Rejected, Response, SessionId};
-use synod_kv_core::rules::{RULES, Rules};
+use synod_kv_core::rules::RULES;
 
 const COMMANDS: u64 = 60;
 const PIPELINED: u64 = 8;
 
 /// One client appends the tokens `1.`, `2.`, … to one key; two replicas apply every command, and one
 /// of them is restored now and then.
-struct Scenario<R: Rules> {
+struct Scenario {
     random: Random,
     index: u64,
-    steady: Store<R>,
-    restored: Store<R>,
+    steady: Store,
+    restored: Store,
     session: SessionId,
     /// Token of number `n` is `first_token + n`.
     first_token: u64,
@@ -33,8 +33,8 @@ struct Scenario<R: Rules> {
     acknowledged_tokens: Vec<u64>,
 }
 
-impl<R: Rules + Default> Scenario<R> {
-    fn new(seed: u64, rules: R) -> Self {
+impl Scenario {
+    fn new(seed: u64, rules: Without) -> Self {
         Self {
             random: Random::new(seed),
             index: 0,
@@ -169,7 +169,7 @@ impl<R: Rules + Default> Scenario<R> {
 #[ignore = "ci: computes for several seconds"]
 fn each_command_takes_effect_exactly_once_whatever_the_network_does() {
     for seed in 0..200 {
-        let scenario = Scenario::new(seed, Sound);
+        let scenario = Scenario::new(seed, Without::default());
         scenario.run().unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
     }
 }

@@ -21,7 +21,6 @@ use synod_engine::{NodeId, Violation};
 use synod_harness::sim::{ClientSet, ClientSettings, OPERATOR, Operator, RIVALS, Rivals};
 use synod_kv_core::Store;
 use synod_kv_core::message::{Answer, Command, Op, Query, Rejected, Response, Written};
-use synod_kv_core::rules::Rules;
 use synod_sim::replicated::{Answer as Reply, Call, Replica};
 use synod_sim::{ClientId, Outside, Verdict, Workload};
 
@@ -31,7 +30,7 @@ use super::operation;
 use super::stale::{ONLOOKER, Stale};
 use super::watchers::{WATCHERS, Watchers};
 
-type World<'a, L, R> = Outside<'a, L, Replica<Store<R>>>;
+type World<'a, L> = Outside<'a, L, Replica<Store>>;
 
 /// All clients of one run.
 pub struct Clients {
@@ -101,11 +100,7 @@ impl Clients {
     }
 
     /// Starts an idle lane's next call, or pauses it.
-    fn begin_call<L: ReplicatedLog, R: Rules>(
-        &mut self,
-        world: &mut World<'_, L, R>,
-        client: ClientId,
-    ) {
+    fn begin_call<L: ReplicatedLog>(&mut self, world: &mut World<'_, L>, client: ClientId) {
         let session = self.session_of(client);
         let give_up = world.now() + Duration::from_millis(world.rng().between(5_000, 60_000));
         let attempts = |call| Attempts { call, numbers: Vec::new(), refused: 0, give_up };
@@ -150,11 +145,7 @@ impl Clients {
 
     /// Draws a write to `key`, sometimes a multi-key transaction. Returns the model inputs and the
     /// store command.
-    fn draw_write<L: ReplicatedLog, R: Rules>(
-        &self,
-        world: &mut World<'_, L, R>,
-        key: u64,
-    ) -> (Vec<Input>, Op) {
+    fn draw_write<L: ReplicatedLog>(&self, world: &mut World<'_, L>, key: u64) -> (Vec<Input>, Op) {
         let (serial, ClientSettings { keys, value_bytes, .. }) =
             (self.history.len(), self.settings);
         let rng = world.rng();
@@ -178,11 +169,7 @@ impl Clients {
     }
 
     /// Sends the lane's call, once more if it was sent before.
-    fn attempt<L: ReplicatedLog, R: Rules>(
-        &mut self,
-        world: &mut World<'_, L, R>,
-        client: ClientId,
-    ) {
+    fn attempt<L: ReplicatedLog>(&mut self, world: &mut World<'_, L>, client: ClientId) {
         let nodes = world.nodes().len();
         let timeout = Duration::from_millis(world.rng().between(150, 900));
         let timeout = if self.closing.is_none() && self.is_quiet { 10 * timeout } else { timeout };
@@ -197,7 +184,7 @@ impl Clients {
 
     /// The lane is done with its call and rests for a while: usually a moment, seldom so long that
     /// its session may expire.
-    fn rest<L: ReplicatedLog, R: Rules>(&mut self, world: &mut World<'_, L, R>, client: ClientId) {
+    fn rest<L: ReplicatedLog>(&mut self, world: &mut World<'_, L>, client: ClientId) {
         let most = if world.rng().chance(10_000) { TICK * 10 } else { self.settings.think };
         let least = Duration::from_millis(u64::from(self.is_quiet));
         let pause = least + Duration::from_nanos(world.rng().below(most.as_nanos() as u64 + 1));
@@ -208,11 +195,7 @@ impl Clients {
     }
 
     /// Abandons the lane's call.
-    fn give_up<L: ReplicatedLog, R: Rules>(
-        &mut self,
-        world: &mut World<'_, L, R>,
-        client: ClientId,
-    ) {
+    fn give_up<L: ReplicatedLog>(&mut self, world: &mut World<'_, L>, client: ClientId) {
         let session = self.session_of(client);
         match &self.lanes[client.0 as usize].task {
             Task::Rest | Task::Open(_) => {}
@@ -233,9 +216,9 @@ impl Clients {
     }
 
     /// The store answered a command of the lane.
-    fn written<L: ReplicatedLog, R: Rules>(
+    fn written<L: ReplicatedLog>(
         &mut self,
-        world: &mut World<'_, L, R>,
+        world: &mut World<'_, L>,
         client: ClientId,
         response: Response,
     ) {
@@ -277,9 +260,9 @@ impl Clients {
     }
 
     /// The store answered a read.
-    fn read<L: ReplicatedLog, R: Rules>(
+    fn read<L: ReplicatedLog>(
         &mut self,
-        world: &mut World<'_, L, R>,
+        world: &mut World<'_, L>,
         key: u64,
         operation: usize,
         answer: Answer,
@@ -297,9 +280,9 @@ impl Clients {
     }
 
     /// A duplicate of a settled command was answered: by the same answer, or not at all.
-    fn answered_again<L: ReplicatedLog, R: Rules>(
+    fn answered_again<L: ReplicatedLog>(
         &self,
-        world: &mut World<'_, L, R>,
+        world: &mut World<'_, L>,
         client: ClientId,
         call: u64,
         response: &Response,
@@ -321,9 +304,9 @@ impl Clients {
     }
 
     /// This copy of the call did nothing: asks the leader, or the next node.
-    fn refused<L: ReplicatedLog, R: Rules>(
+    fn refused<L: ReplicatedLog>(
         &mut self,
-        world: &mut World<'_, L, R>,
+        world: &mut World<'_, L>,
         client: ClientId,
         leader: Option<NodeId>,
     ) {
@@ -369,8 +352,8 @@ impl ClientSet for Clients {
     }
 }
 
-impl<L: ReplicatedLog, R: Rules> Workload<L, Replica<Store<R>>> for Clients {
-    fn begin(&mut self, world: &mut World<'_, L, R>) {
+impl<L: ReplicatedLog> Workload<L, Replica<Store>> for Clients {
+    fn begin(&mut self, world: &mut World<'_, L>) {
         world.wake(CLOCK, TICK);
         world.wake(ONLOOKER, TICK);
         if self.operator.is_some() {
@@ -384,7 +367,7 @@ impl<L: ReplicatedLog, R: Rules> Workload<L, Replica<Store<R>>> for Clients {
         }
     }
 
-    fn woken(&mut self, world: &mut World<'_, L, R>, client: ClientId) {
+    fn woken(&mut self, world: &mut World<'_, L>, client: ClientId) {
         if client == CLOCK {
             let tick = write(&Command::Tick { elapsed_ms: TICK_MS });
             for node in world.nodes().to_vec() {
@@ -428,7 +411,7 @@ impl<L: ReplicatedLog, R: Rules> Workload<L, Replica<Store<R>>> for Clients {
 
     fn answered(
         &mut self,
-        world: &mut World<'_, L, R>,
+        world: &mut World<'_, L>,
         client: ClientId,
         call: u64,
         reply: Reply<Response, Answer>,

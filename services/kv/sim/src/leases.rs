@@ -56,7 +56,7 @@ const WAKE_INTERVAL: Duration = Duration::from_secs(10);
 /// The time before an expiry in which a renewal may arrive only after that is proposed.
 const LAST_MOMENT: Duration = Duration::from_millis(30);
 
-type Node = Replica<Store<Without>, Expiry>;
+type Node = Replica<Store, Expiry>;
 type World<'a, L> = Outside<'a, L, Node>;
 
 /// Whether `seed` uses leases if no mix is given.

@@ -41,7 +41,7 @@ pub fn run<L: Wired<Rules = Without>>(plan: Plan, bug: Bug) -> Report {
     let clients = |settings| {
         Clients::new(ClientSettings { churn: None, rivals: None, value_bytes: 0, ..settings })
     };
-    let store = Store::new().with_rules(Without::default());
+    let store = Store::new();
     let mut run = Run::<L> {
         cluster: serve(plan, Without::default(), store, clients),
         random,
@@ -58,7 +58,7 @@ pub fn run<L: Wired<Rules = Without>>(plan: Plan, bug: Bug) -> Report {
 }
 
 struct Run<L: Wired> {
-    cluster: Cluster<L, Without>,
+    cluster: Cluster<L>,
     random: Random,
     bug: Bug,
     /// The incarnations of the nodes that have given up their data.

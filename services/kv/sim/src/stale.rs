@@ -12,13 +12,12 @@ use synod_consensus::{Index, ReplicatedLog};
 use synod_engine::{NodeId, Violation};
 use synod_kv_core::Store;
 use synod_kv_core::message::{Answer, Entry, Query, Revision};
-use synod_kv_core::rules::Rules;
 use synod_sim::replicated::{Call, Replica};
 use synod_sim::{ClientId, Outside};
 
 use super::operation;
 
-type World<'a, L, R> = Outside<'a, L, Replica<Store<R>>>;
+type World<'a, L> = Outside<'a, L, Replica<Store>>;
 
 /// The client that asks for them.
 pub(super) const ONLOOKER: ClientId = ClientId(u32::MAX - 2);
@@ -36,11 +35,7 @@ pub(super) struct Stale {
 
 impl Stale {
     /// Asks any node for one of so many keys, and again after a while.
-    pub(super) fn look<L: ReplicatedLog, R: Rules>(
-        &mut self,
-        world: &mut World<'_, L, R>,
-        keys: u64,
-    ) {
+    pub(super) fn look<L: ReplicatedLog>(&mut self, world: &mut World<'_, L>, keys: u64) {
         let nodes = world.nodes().len() as u64;
         let place = world.rng().below(nodes) as usize;
         let (node, key) = (world.nodes()[place], operation::key(world.rng().below(keys)));

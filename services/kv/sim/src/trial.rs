@@ -75,16 +75,16 @@ pub const fn subject(engine: EngineName) -> Subject {
     Subject::Log(engine, &STORE)
 }
 
-/// A simulated cluster: the log `L`, the store keeping the rules `S`.
-pub type Cluster<L, S> = Sim<L, Replica<Store<S>>, <L as Scripted>::Invariants, Clients>;
+/// A simulated cluster: the log `L` and the store.
+pub type Cluster<L> = Sim<L, Replica<Store>, <L as Scripted>::Invariants, Clients>;
 
 /// The cluster that `plan.seed` stands for, its log keeping `rules`, the stores theirs.
 #[must_use]
-pub fn cluster<L, S>(plan: Plan, rules: L::Rules, of_stores: S) -> Cluster<L, S>
-where
-    L: Wired<Rules: Copy>,
-    S: synod_kv_core::rules::Rules,
-{
+pub fn cluster<L: Wired<Rules: Copy>>(
+    plan: Plan,
+    rules: L::Rules,
+    of_stores: Without,
+) -> Cluster<L> {
     serve(plan, rules, Store::new().with_rules(of_stores), Clients::new)
 }
 
@@ -93,6 +93,6 @@ fn run(engine: EngineName, plan: Plan, log: Without, store: Without) -> Run {
     if plan.mix.name == leases::MIX.name {
         with_engine!(engine, without Log => finish(&mut leases::cluster::<Log>(plan, log, store)))
     } else {
-        with_engine!(engine, without Log => finish(&mut cluster::<Log, _>(plan, log, store)))
+        with_engine!(engine, without Log => finish(&mut cluster::<Log>(plan, log, store)))
     }
 }

@@ -14,14 +14,13 @@ use synod_consensus::ReplicatedLog;
 use synod_engine::Violation;
 use synod_kv_core::Store;
 use synod_kv_core::message::{Answer, Event as Change, Query, Revision, Span};
-use synod_kv_core::rules::Rules;
 use synod_sim::replicated::{Call, Replica};
 use synod_sim::{ClientId, Outside};
 
 use super::history::History;
 use super::operation;
 
-type World<'a, L, R> = Outside<'a, L, Replica<Store<R>>>;
+type World<'a, L> = Outside<'a, L, Replica<Store>>;
 
 /// The first of them; the others are numbered from here on.
 pub(super) const WATCHERS: u32 = 1 << 30;
@@ -61,7 +60,7 @@ impl Watchers {
         Self { all: (0..count).map(watcher).collect(), may_forget }
     }
 
-    pub(super) fn begin<L: ReplicatedLog, R: Rules>(&self, world: &mut World<'_, L, R>) {
+    pub(super) fn begin<L: ReplicatedLog>(&self, world: &mut World<'_, L>) {
         for place in 0..self.all.len() as u32 {
             world.wake(ClientId(WATCHERS + place), Duration::from_millis(700));
         }
@@ -73,11 +72,7 @@ impl Watchers {
         Some(format!("watcher {place} has not received all events up to revision {newest}"))
     }
 
-    pub(super) fn woken<L: ReplicatedLog, R: Rules>(
-        &mut self,
-        world: &mut World<'_, L, R>,
-        client: ClientId,
-    ) {
+    pub(super) fn woken<L: ReplicatedLog>(&mut self, world: &mut World<'_, L>, client: ClientId) {
         let watcher = &mut self.all[(client.0 - WATCHERS) as usize];
         if world.rng().chance(150_000) {
             watcher.node += 1;
@@ -93,9 +88,9 @@ impl Watchers {
     }
 
     /// Handles a node's response to a watcher.
-    pub(super) fn on_answer<L: ReplicatedLog, R: Rules>(
+    pub(super) fn on_answer<L: ReplicatedLog>(
         &mut self,
-        world: &mut World<'_, L, R>,
+        world: &mut World<'_, L>,
         client: ClientId,
         call: u64,
         answer: Answer,

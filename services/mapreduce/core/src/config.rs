@@ -3,11 +3,11 @@
 use alloc::sync::Arc;
 use core::time::Duration;
 
-use synod_engine::{NodeId, Sound};
+use synod_engine::{NodeId, Without};
 
 /// A job's tasks, timeouts and retry limits. Workers use only the node ids and the heartbeat.
 #[derive(Clone, Debug)]
-pub struct Config<R = Sound> {
+pub struct Config {
     /// This node.
     pub node: NodeId,
     /// The coordinator's id. All other nodes are workers.
@@ -31,8 +31,8 @@ pub struct Config<R = Sound> {
     pub backups: bool,
     /// Minimum running time before a task counts as slow.
     pub backup_after_ms: u64,
-    /// The safety rules in force.
-    pub rules: R,
+    /// The rules that a simulation has disabled.
+    pub rules: Without,
 }
 
 /// The location of map outputs. Reduce outputs always outlive their worker.
@@ -45,26 +45,13 @@ pub enum Storage {
     Own,
 }
 
-impl Config<Sound> {
+impl Config {
     /// The defaults for `node` of a job with these map tasks and this many reduce tasks.
     pub fn new(
         node: NodeId,
         coordinator: NodeId,
         maps: impl IntoIterator<Item = u64>,
         reduces: u32,
-    ) -> Self {
-        Self::with_rules(node, coordinator, maps, reduces, Sound)
-    }
-}
-
-impl<R> Config<R> {
-    /// The default settings, with the given safety `rules`.
-    pub fn with_rules(
-        node: NodeId,
-        coordinator: NodeId,
-        maps: impl IntoIterator<Item = u64>,
-        reduces: u32,
-        rules: R,
     ) -> Self {
         Self {
             node,
@@ -78,7 +65,7 @@ impl<R> Config<R> {
             max_deaths: 20,
             backups: true,
             backup_after_ms: 1_000,
-            rules,
+            rules: Without::default(),
         }
     }
 

@@ -16,9 +16,9 @@ use crate::{
 
 /// The coordinator's state. Only the scheduler's tasks survive a restart.
 #[derive(Clone, Debug)]
-pub(crate) struct Coordinator<R: Rules> {
-    config: Arc<Config<R>>,
-    pub(crate) scheduler: Scheduler<R>,
+pub(crate) struct Coordinator {
+    config: Arc<Config>,
+    pub(crate) scheduler: Scheduler,
     pub(crate) members: BTreeMap<NodeId, Member>,
     last_check: Instant,
 }
@@ -34,14 +34,14 @@ pub(crate) struct Member {
     is_free: bool,
 }
 
-impl<R: Rules> Coordinator<R> {
-    pub(crate) fn new(config: Arc<Config<R>>) -> Self {
+impl Coordinator {
+    pub(crate) fn new(config: Arc<Config>) -> Self {
         let tasks = Tasks::new(config.maps.len(), config.reduces);
         let scheduler = Scheduler::new(config.clone(), tasks);
         Self { config, scheduler, members: BTreeMap::new(), last_check: Instant::START }
     }
 
-    pub(crate) fn start(&mut self, context: &mut Context<'_, Node<R>>) {
+    pub(crate) fn start(&mut self, context: &mut Context<'_, Node>) {
         self.last_check = context.now();
         if let Some(end) = self.scheduler.tasks.end() {
             // Repeat the event: the user may have missed it before the restart.
@@ -67,7 +67,7 @@ impl<R: Rules> Coordinator<R> {
     }
 
     /// Persists the scheduler's new facts, and stops the attempts that it no longer wants.
-    fn persist(&mut self, context: &mut Context<'_, Node<R>>) {
+    fn persist(&mut self, context: &mut Context<'_, Node>) {
         for fact in self.scheduler.take_facts() {
             context.persist(fact.clone());
             if let Fact::Ended(end) = fact {
@@ -87,7 +87,7 @@ impl<R: Rules> Coordinator<R> {
         }
     }
 
-    fn order(&self, context: &mut Context<'_, Node<R>>, worker: Holder, order: Order) {
+    fn order(&self, context: &mut Context<'_, Node>, worker: Holder, order: Order) {
         let message = Message::Order(worker.life, order);
         if self.config.rules.results_are_durable_before_use() {
             context.send(worker.node, message);
@@ -99,7 +99,7 @@ impl<R: Rules> Coordinator<R> {
     /// Handles a worker's report.
     pub(crate) fn on_report(
         &mut self,
-        context: &mut Context<'_, Node<R>>,
+        context: &mut Context<'_, Node>,
         worker: Holder,
         doing: Doing,
     ) {
@@ -147,7 +147,7 @@ impl<R: Rules> Coordinator<R> {
     }
 
     /// Ends the job at the user's request.
-    pub(crate) fn cancel(&mut self, context: &mut Context<'_, Node<R>>) {
+    pub(crate) fn cancel(&mut self, context: &mut Context<'_, Node>) {
         self.scheduler.end(End::Cancelled);
         self.persist(context);
     }
@@ -155,7 +155,7 @@ impl<R: Rules> Coordinator<R> {
     /// Handles a worker's exit reported by its host. A `failure` means that its task killed it.
     pub(crate) fn on_exit(
         &mut self,
-        context: &mut Context<'_, Node<R>>,
+        context: &mut Context<'_, Node>,
         node: NodeId,
         failure: Option<Failure>,
     ) {
@@ -174,7 +174,7 @@ impl<R: Rules> Coordinator<R> {
     }
 
     /// Handles the periodic check: removes silent workers and assigns work.
-    pub(crate) fn check_workers(&mut self, context: &mut Context<'_, Node<R>>) {
+    pub(crate) fn check_workers(&mut self, context: &mut Context<'_, Node>) {
         let now = context.now();
         let silence = Duration::from_millis(self.config.silence_ms);
         if now.since(self.last_check) > silence / 2 {
@@ -195,7 +195,7 @@ impl<R: Rules> Coordinator<R> {
 
     /// Persists what has changed, and assigns tasks to idle workers: maps, then reduces, then
     /// backup attempts.
-    fn dispatch(&mut self, context: &mut Context<'_, Node<R>>) {
+    fn dispatch(&mut self, context: &mut Context<'_, Node>) {
         self.persist(context);
         let now = context.now();
         let is_idle = |member: &&mut Member| member.is_free && member.attempt.is_none();

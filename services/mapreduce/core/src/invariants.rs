@@ -5,7 +5,6 @@ use alloc::format;
 
 use synod_engine::{Effect, Invariants, NodeId, Sometimes, Stepped, Violation, ensure};
 
-use crate::rules::Rules;
 use crate::{Attempt, End, Fact, Message, Node, Order, Phase, Task};
 
 /// Checks invariants 1 and 2 of the [crate] page, on orders and on the facts that became durable.
@@ -15,10 +14,10 @@ pub struct Safety {
     refused: BTreeSet<Attempt>,
 }
 
-impl<R: Rules> Invariants<Node<R>> for Safety {
+impl Invariants<Node> for Safety {
     fn stepped(
         &mut self,
-        step: &Stepped<'_, Node<R>>,
+        step: &Stepped<'_, Node>,
         sometimes: &mut Sometimes,
     ) -> Result<(), Violation> {
         let Some(tasks) = step.after.tasks() else { return Ok(()) };
@@ -56,7 +55,7 @@ impl<R: Rules> Invariants<Node<R>> for Safety {
         Ok(())
     }
 
-    fn performed(&mut self, _: NodeId, effect: &Effect<Node<R>>) -> Result<(), Violation> {
+    fn performed(&mut self, _: NodeId, effect: &Effect<Node>) -> Result<(), Violation> {
         match effect {
             Effect::Persist(Fact::Done { attempt, .. }) => {
                 let earlier = self.results.insert(attempt.task, *attempt);

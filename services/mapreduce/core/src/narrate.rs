@@ -6,10 +6,9 @@ use alloc::vec::Vec;
 
 use synod_engine::{Effect, Engine as _, Input, Narrative, NodeId, Scene, To};
 
-use crate::rules::Rules;
 use crate::{Attempt, Doing, End, Fact, Failure, Message, Node, Order, Running, View};
 
-pub(crate) fn narrate<R: Rules>(scene: &Scene<'_, Node<R>>, narrative: &mut Narrative) {
+pub(crate) fn narrate(scene: &Scene<'_, Node>, narrative: &mut Narrative) {
     let mut clauses = match (scene.before.view(), scene.after.view()) {
         (View::Worker(old), View::Worker(new)) => Vec::from_iter(worker(&old, &new)),
         (View::Job { workers: old, .. }, View::Job { workers: new, .. }) => {
@@ -52,7 +51,7 @@ fn removals<'a>(old: &'a Workers, new: &'a Workers) -> impl Iterator<Item = Stri
     removed.map(|(node, _)| format!("declared {node} dead"))
 }
 
-fn recorded<R: Rules>(effect: &Effect<Node<R>>) -> Option<String> {
+fn recorded(effect: &Effect<Node>) -> Option<String> {
     let Effect::Persist(fact) = effect else { return None };
     Some(match fact {
         Fact::Begun => "took charge of the job".into(),
@@ -66,7 +65,7 @@ fn recorded<R: Rules>(effect: &Effect<Node<R>>) -> Option<String> {
 }
 
 /// Describes a reported result that the coordinator did not accept.
-fn refusal<R: Rules>(scene: &Scene<'_, Node<R>>) -> Option<String> {
+fn refusal(scene: &Scene<'_, Node>) -> Option<String> {
     let Input::Message { from, message: Message::Report(_, Doing::Done(attempt, _)) } = scene.input
     else {
         return None;
@@ -77,7 +76,7 @@ fn refusal<R: Rules>(scene: &Scene<'_, Node<R>>) -> Option<String> {
 }
 
 /// Describes a reported attempt of an earlier coordinator that this one has taken over.
-fn adoption<R: Rules>(scene: &Scene<'_, Node<R>>, old: &Workers, new: &Workers) -> Option<String> {
+fn adoption(scene: &Scene<'_, Node>, old: &Workers, new: &Workers) -> Option<String> {
     let Input::Message { from, message: Message::Report(_, Doing::Running(attempt, _)) } =
         scene.input
     else {
@@ -91,7 +90,7 @@ fn attempts(workers: &Workers) -> Vec<Attempt> {
     workers.iter().filter_map(|(_, running)| Some(running.as_ref()?.attempt)).collect()
 }
 
-fn assignments<R: Rules>(scene: &Scene<'_, Node<R>>, old: &Workers, new: &Workers) -> Vec<String> {
+fn assignments(scene: &Scene<'_, Node>, old: &Workers, new: &Workers) -> Vec<String> {
     let (old, new) = (attempts(old), attempts(new));
     let assignment = |(to, message): (To, &Message)| {
         let (To::Node(to), Message::Order(_, Order::Run(work))) = (to, message) else {

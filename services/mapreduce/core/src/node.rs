@@ -4,23 +4,22 @@ use alloc::sync::Arc;
 use core::fmt;
 use core::hash::{Hash, Hasher};
 
-use synod_engine::{Context, Corrupt, Engine, Input, Instant, Narrative, NodeId, Scene, Sound};
+use synod_engine::{Context, Corrupt, Engine, Input, Instant, Narrative, NodeId, Scene, Without};
 
 use crate::coordinator::Coordinator;
-use crate::rules::Rules;
 use crate::worker::Worker;
 use crate::{Config, End, Fact, Failure, Holder, Message, Output, Tasks, View, Work};
 
 /// A coordinator or worker of a job.
 #[derive(Clone, Debug)]
-pub struct Node<R: Rules = Sound> {
-    config: Arc<Config<R>>,
-    role: Role<R>,
+pub struct Node {
+    config: Arc<Config>,
+    role: Role,
 }
 
 #[derive(Clone, Debug)]
-enum Role<R: Rules> {
-    Coordinator(alloc::boxed::Box<Coordinator<R>>),
+enum Role {
+    Coordinator(alloc::boxed::Box<Coordinator>),
     Worker(Worker),
 }
 
@@ -54,8 +53,8 @@ pub enum Event {
     Left,
 }
 
-impl<R: Rules> Engine for Node<R> {
-    type Config = Config<R>;
+impl Engine for Node {
+    type Config = Config;
     type Message = Message;
     type Record = Fact;
     type Timer = Timer;
@@ -63,10 +62,10 @@ impl<R: Rules> Engine for Node<R> {
     type Event = Event;
     type Task = Work;
     type Output = Result<Output, Failure>;
-    type Rules = R;
+    type Rules = Without;
     type View = View;
 
-    fn new(config: Config<R>) -> Self {
+    fn new(config: Config) -> Self {
         let config = Arc::new(config);
         let role = if config.node == config.coordinator {
             Role::Coordinator(alloc::boxed::Box::new(Coordinator::new(config.clone())))
@@ -134,7 +133,7 @@ impl<R: Rules> Engine for Node<R> {
     }
 }
 
-impl<R: Rules> Node<R> {
+impl Node {
     /// The job's durable state. `None` on a worker.
     #[must_use]
     pub fn tasks(&self) -> Option<&Tasks> {

@@ -21,8 +21,8 @@ use crate::{
 
 /// The scheduler's state. Only `tasks` survives a restart.
 #[derive(Clone, Debug)]
-pub(crate) struct Scheduler<R> {
-    config: Arc<Config<R>>,
+pub(crate) struct Scheduler {
+    config: Arc<Config>,
     pub(crate) tasks: Tasks,
     /// Tasks with no result and no running attempt.
     waiting: BTreeSet<Task>,
@@ -42,8 +42,8 @@ pub(crate) struct Scheduler<R> {
     facts: Vec<Fact>,
 }
 
-impl<R: Rules> Scheduler<R> {
-    pub(crate) fn new(config: Arc<Config<R>>, tasks: Tasks) -> Self {
+impl Scheduler {
+    pub(crate) fn new(config: Arc<Config>, tasks: Tasks) -> Self {
         Self {
             config,
             tasks,

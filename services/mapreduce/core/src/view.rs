@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use synod_engine::{Instant, NodeId};
 
 use crate::coordinator::Coordinator;
-use crate::rules::Rules;
 use crate::{Attempt, Doing, Message, Phase, Task, Tasks};
 
 /// A node at one moment.
@@ -51,7 +50,7 @@ pub struct Running {
 }
 
 impl View {
-    pub(crate) fn of<R: Rules>(coordinator: &Coordinator<R>) -> Self {
+    pub(crate) fn of(coordinator: &Coordinator) -> Self {
         let scheduler = &coordinator.scheduler;
         let running = |attempt| {
             let assignment = scheduler.running().get(&attempt)?;

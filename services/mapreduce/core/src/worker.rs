@@ -2,7 +2,6 @@
 
 use synod_engine::{Context, Input, TaskId};
 
-use crate::rules::Rules;
 use crate::{Config, Doing, Event, Message, Node, Order, Request, Timer};
 
 /// A worker's state. It is not durable.
@@ -21,11 +20,11 @@ impl Worker {
         Self { incarnation: 0, doing: Doing::Free, started: 0, has_left: false }
     }
 
-    pub(crate) fn step<R: Rules>(
+    pub(crate) fn step(
         &mut self,
-        config: &Config<R>,
-        context: &mut Context<'_, Node<R>>,
-        input: Input<Node<R>>,
+        config: &Config,
+        context: &mut Context<'_, Node>,
+        input: Input<Node>,
     ) {
         match input {
             Input::Start => {
@@ -65,19 +64,14 @@ impl Worker {
     }
 
     /// Sends the worker's state, and schedules the next report.
-    fn report<R: Rules>(&self, config: &Config<R>, context: &mut Context<'_, Node<R>>) {
+    fn report(&self, config: &Config, context: &mut Context<'_, Node>) {
         if !self.has_left {
             context.send(config.coordinator, Message::Report(self.incarnation, self.doing.clone()));
             context.set_timer(Timer::Beat, config.heartbeat());
         }
     }
 
-    fn on_order<R: Rules>(
-        &mut self,
-        config: &Config<R>,
-        context: &mut Context<'_, Node<R>>,
-        order: Order,
-    ) {
+    fn on_order(&mut self, config: &Config, context: &mut Context<'_, Node>, order: Order) {
         match order {
             Order::Run(work) => {
                 // Ignore a duplicate order: the worker is then running the attempt or has finished
@@ -105,7 +99,7 @@ impl Worker {
         }
     }
 
-    fn become_idle<R: Rules>(&mut self, context: &mut Context<'_, Node<R>>) {
+    fn become_idle(&mut self, context: &mut Context<'_, Node>) {
         if matches!(self.doing, Doing::Running(..)) {
             context.abort_task(TaskId(self.started));
         }

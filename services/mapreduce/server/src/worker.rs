@@ -19,7 +19,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_engine::{NodeId, Sound};
+use synod_engine::NodeId;
 use synod_io::random;
 use synod_io::task::spawn_blocking;
 use synod_mapreduce_client::link::Up;
@@ -169,7 +169,7 @@ impl Worker {
         Ok(Self {
             pool: Arc::new(Pool::open(&options, info.slots)?),
             running: JoinSet::new(),
-            engine: cluster::Worker::new(info, Sound),
+            engine: cluster::Worker::new(info),
             fetcher: Fetcher::new(scratch.clone(), options.reserve.clone()),
             options,
             scratch,

@@ -4,13 +4,13 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use synod_engine::{Violation, Without};
+use synod_engine::Violation;
 use synod_mapreduce_core::{Node, Phase, Tasks};
 use synod_sim::{ClientId, Outside, Verdict, Workload};
 
 use crate::machine::{COUNTER, Job, Machine, RECORDS_PER_MAP};
 
-type Context<'a> = Outside<'a, Node<Without>, Machine>;
+type Context<'a> = Outside<'a, Node, Machine>;
 
 /// A workload without clients, which checks the job's result at the end of the run.
 pub(crate) struct Checker {
@@ -51,7 +51,7 @@ impl Checker {
     }
 }
 
-impl Workload<Node<Without>, Machine> for Checker {
+impl Workload<Node, Machine> for Checker {
     fn begin(&mut self, _: &mut Context<'_>) {}
     fn woken(&mut self, _: &mut Context<'_>, _: ClientId) {}
     fn answered(&mut self, _: &mut Context<'_>, _: ClientId, _: u64, (): ()) {}

@@ -47,7 +47,7 @@ pub const POINTS: &[&str] = &[
 /// A run has up to 30 s of faults for each this many events of the plan.
 const EVENTS_PER_UNIT: u64 = 20_000;
 
-type Node = Fronted<Jobs<Without>, CheckedDuty, Server>;
+type Node = Fronted<Jobs, CheckedDuty, Server>;
 type Cluster = Sim<Raft, Node, Unchecked, Machines>;
 
 /// Runs the plan's seed without the given rules.
@@ -67,12 +67,12 @@ pub fn run(mut plan: Plan, rules: Without) -> Run {
         (node, Raft::founded(node, &founders, &options, Sound).expect("the options are valid"))
     };
     let machines = Machines::new(&mut random, units, rules);
-    let app = Replicated::new(Jobs::new(rules));
+    let app = Replicated::new(Jobs::with_rules(rules));
     let mut cluster = Cluster::new(plan, founders.map(config), app, Unchecked, machines);
     cluster.run_events();
     cluster.workload_mut().is_calm = true;
     cluster.recover(Duration::from_secs(300 * units), |cluster| {
-        let ended = |jobs: &Jobs<Without>| jobs.count(Stage::Done) + jobs.count(Stage::Cancelled);
+        let ended = |jobs: &Jobs| jobs.count(Stage::Done) + jobs.count(Stage::Cancelled);
         let is_over = states(cluster).any(|jobs| ended(jobs) == cluster.workload().jobs());
         (!is_over).then(|| "not all jobs have finished".to_owned())
     });
@@ -82,6 +82,6 @@ pub fn run(mut plan: Plan, rules: Without) -> Run {
     cluster.made()
 }
 
-fn states(cluster: &Cluster) -> impl Iterator<Item = &Jobs<Without>> {
+fn states(cluster: &Cluster) -> impl Iterator<Item = &Jobs> {
     cluster.nodes().iter().filter_map(|node| Some(cluster.app(*node)?.replica().state()))
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use serde_json::{Value, json};
-use synod_engine::{Engine, NodeId, Token, Violation, Without};
+use synod_engine::{Engine, NodeId, Token, Violation};
 use synod_error::{ErrorMessage, bail};
 use synod_lab::{
     Action, Goal, Setting, Setup, SimOf, Spec, System, Textbook, number, running, value,
@@ -259,7 +259,7 @@ impl MapReduce {
 }
 
 impl System for MapReduce {
-    type Engine = Node<Without>;
+    type Engine = Node;
     type App = Machine;
     type Invariants = Safety;
     type Workload = Checker;
@@ -280,7 +280,8 @@ impl System for MapReduce {
             storage,
             heartbeat_ms: 1_000,
             silence_ms: 3_000,
-            ..Config::with_rules(COORDINATOR, COORDINATOR, sizes, reduces, setup.rules())
+            rules: setup.rules(),
+            ..Config::new(COORDINATOR, COORDINATOR, sizes, reduces)
         };
         let nodes = (1..=1 + setup.number("workers")).map(NodeId);
         let engines = nodes.map(|node| (node, Config { node, ..config.clone() }));
@@ -356,7 +357,7 @@ impl System for MapReduce {
         }
     }
 
-    fn observe(&mut self, entry: &Entry<Node<Without>>) {
+    fn observe(&mut self, entry: &Entry<Node>) {
         let (attempt, fact) = match entry {
             Entry::TaskStarted { node, task } => {
                 self.attempts.insert(task.attempt, (*node, None));

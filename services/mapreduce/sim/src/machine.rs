@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
-use synod_engine::{Input, NodeId, TaskId, Token, Without};
+use synod_engine::{Input, NodeId, TaskId, Token};
 use synod_mapreduce_core::{
     Attempt, Counters, Event, Failure, Node, Output, Phase, Request, Storage, Work,
 };
@@ -13,7 +13,7 @@ use synod_sim::{App, Caller};
 
 use crate::lab::WordCount;
 
-type Context<'a> = synod_sim::AppContext<'a, Node<Without>, Machine>;
+type Context<'a> = synod_sim::AppContext<'a, Node, Machine>;
 
 /// An input record: the number of the map that reads it, and its index in that map's input.
 pub(crate) type Record = (u32, u64);
@@ -156,7 +156,7 @@ fn output(partitions: &[Vec<Record>]) -> Output {
     Output { sizes, counters }
 }
 
-impl App<Node<Without>> for Machine {
+impl App<Node> for Machine {
     type Config = Rc<RefCell<Job>>;
     type Call = ();
     type Answer = ();

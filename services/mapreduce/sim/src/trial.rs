@@ -45,7 +45,7 @@ const EVENTS_PER_UNIT: u64 = 20_000;
 /// Maximum number of such units. Every reduce reads every map, so larger jobs only cost time.
 const MAX_UNITS: u64 = 100;
 
-type Cluster = Sim<Node<Without>, Machine, Safety, Checker>;
+type Cluster = Sim<Node, Machine, Safety, Checker>;
 
 /// Runs the plan's seed without the given rules. Faults stop after `plan.max_events` events, or at
 /// a time that the seed chooses, so that recovery begins in every phase of a job.
@@ -74,7 +74,8 @@ pub fn run(mut plan: Plan, rules: Without) -> Run {
         // Injected failures must not end the job.
         max_failures: 1_000,
         max_deaths: 1_000,
-        ..Config::with_rules(COORDINATOR, COORDINATOR, sizes, job.reduces, rules)
+        rules,
+        ..Config::new(COORDINATOR, COORDINATOR, sizes, job.reduces)
     };
     let nodes = (1..=random.between(2, 7)).map(NodeId);
     let engines = nodes.map(|node| (node, Config { node, ..config.clone() }));

@@ -1,6 +1,6 @@
 //! Settings and limits.
 
-use synod_engine::{NodeId, Sound};
+use synod_engine::{NodeId, Without};
 
 /// Maximum key length in bytes.
 pub const MAX_KEY_BYTES: usize = 4 << 10;
@@ -23,7 +23,7 @@ pub const MAX_N: u8 = 7;
 
 /// The settings of a node.
 #[derive(Clone, Copy, Debug)]
-pub struct Config<R = Sound> {
+pub struct Config {
     /// This node.
     pub node: NodeId,
     /// Interval between hellos to peers and checks for timeouts. An idle node of a healthy store
@@ -47,13 +47,13 @@ pub struct Config<R = Sound> {
     /// Maximum number of hints. Beyond it, repair replaces hinted handoff, and sloppy writes are
     /// refused.
     pub max_hints: u64,
-    /// The safety rules in force.
-    pub rules: R,
+    /// The rules that a simulation has disabled.
+    pub rules: Without,
 }
 
-impl<R> Config<R> {
+impl Config {
     /// The defaults.
-    pub fn new(node: NodeId, rules: R) -> Self {
+    pub fn new(node: NodeId) -> Self {
         Self {
             node,
             tick_ms: 200,
@@ -64,7 +64,7 @@ impl<R> Config<R> {
             partition_bits: 10,
             page_rows: 1_000,
             max_hints: 1_000_000,
-            rules,
+            rules: Without::default(),
         }
     }
 }

@@ -23,14 +23,14 @@ use core::hash::{Hash, Hasher};
 use core::time::Duration;
 
 use synod_engine::{
-    Context, Corrupt, Engine, Input, Instant, LinkState, Narrative, NoRecord, NodeId, Scene, Sound,
-    Token,
+    Context, Corrupt, Engine, Input, Instant, LinkState, Narrative, NoRecord, NodeId, Scene, Token,
+    Without,
 };
 
 use crate::job::Stage;
 use crate::{
     Backlog, Batch, Config, Done, Event, Hello, Layout, Members, Message, Outcome, Refusal,
-    Request, Ring, Rules, View,
+    Request, Ring, View,
 };
 use calls::Calls;
 use cluster::Cluster;
@@ -43,8 +43,8 @@ const IDLE_TICK_MS: u64 = 1_000;
 
 /// One node of the store.
 #[derive(Clone, Debug)]
-pub struct Store<R = Sound> {
-    cluster: Cluster<R>,
+pub struct Store {
+    cluster: Cluster,
     calls: Calls,
     handoff: Handoff,
     repair: Repair,
@@ -58,8 +58,8 @@ pub struct Store<R = Sound> {
     next_deadline_ms: Option<u64>,
 }
 
-impl<R: Rules> Engine for Store<R> {
-    type Config = Config<R>;
+impl Engine for Store {
+    type Config = Config;
     type Message = Message;
     type Record = NoRecord;
     type Timer = ();
@@ -68,10 +68,10 @@ impl<R: Rules> Engine for Store<R> {
     type Task = Batch;
     /// `None` if the disk failed.
     type Output = Option<Done>;
-    type Rules = R;
+    type Rules = Without;
     type View = View;
 
-    fn new(config: Config<R>) -> Self {
+    fn new(config: Config) -> Self {
         let (calls, handoff, repair, since) = Default::default();
         Self {
             cluster: Cluster::new(config),
@@ -142,7 +142,7 @@ impl<R: Rules> Engine for Store<R> {
     }
 }
 
-impl<R: Rules> Store<R> {
+impl Store {
     fn request(&mut self, step: &mut Context<'_, Self>, token: Token, request: Request) {
         match request {
             Request::Call(call) => self.calls.begin(&mut self.cluster, token, call, step.random()),

@@ -22,7 +22,7 @@ use alloc::vec::Vec;
 use core::cell::Cell;
 
 use serde::{Deserialize, Serialize};
-use synod_engine::{NodeId, Sound};
+use synod_engine::NodeId;
 use synod_gossip::tree::{Span, Tree};
 
 use crate::gaps::Gaps;
@@ -49,8 +49,8 @@ const ENTRY_BYTES: usize = 24;
 
 /// The rows of one node.
 #[derive(Debug)]
-pub struct Replica<D, R = Sound> {
-    config: Config<R>,
+pub struct Replica<D> {
+    config: Config,
     disk: D,
     meta: Meta,
     /// Set from a salvage until this replica has all its rows.
@@ -106,13 +106,13 @@ struct Meta {
     stale: BTreeSet<(u8, Span)>,
 }
 
-impl<D: Disk, R: Rules> Replica<D, R> {
+impl<D: Disk> Replica<D> {
     /// Opens the replica on `disk`. An empty disk gets the incarnation `fresh`, which must never
     /// have been used.
     ///
     /// # Errors
     /// If the disk fails, belongs to another node, or has another format.
-    pub fn open(config: Config<R>, mut disk: D, fresh: DiskIncarnation) -> Result<Self, Fault> {
+    pub fn open(config: Config, mut disk: D, fresh: DiskIncarnation) -> Result<Self, Fault> {
         let format = known_format(&disk)?;
         if format.is_none() {
             save(&mut disk, FORMAT, &FORMAT_WITHOUT_EXPIRY)?;

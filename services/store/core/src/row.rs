@@ -17,6 +17,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use synod_engine::Without;
 
 use crate::config::{MAX_ROW_BYTES, MAX_SIBLINGS};
 use crate::{Conflicts, DiskIncarnation, Rules};
@@ -171,7 +172,7 @@ fn push_hex(text: &mut String, number: u64, min_digits: u32) {
 
 impl Row {
     /// Merges another copy into this row.
-    pub(crate) fn merge(&mut self, other: &Self, rules: impl Rules) {
+    pub(crate) fn merge(&mut self, other: &Self, rules: Without) {
         let has = |dot| other.versions.iter().any(|version| version.dot == dot);
         self.versions.retain(|version| has(version.dot) || !other.seen.covers(version.dot));
         for expired in other.versions.iter().filter(|version| version.content == Content::Expired) {
@@ -308,7 +309,7 @@ impl Row {
 mod tests {
     use alloc::format;
 
-    use synod_engine::{Random, Sound};
+    use synod_engine::Random;
 
     use super::*;
 
@@ -324,7 +325,7 @@ mod tests {
 
     fn merged(one: &Row, other: &Row) -> Row {
         let mut both = one.clone();
-        both.merge(other, Sound);
+        both.merge(other, Without::default());
         both
     }
 
@@ -343,7 +344,7 @@ mod tests {
             }
             match random.chance(500_000) {
                 true => write(&mut rows[one], (one as u64, number), &read.seen, random.below(99)),
-                false => rows[one].merge(&read, Sound),
+                false => rows[one].merge(&read, Without::default()),
             }
             let [a, b, c] = &rows;
             assert_eq!(merged(&merged(a, b), c), merged(&merged(c, a), &merged(b, a)));

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 
-use synod_engine::{GroupId, Sound, TaskId, Token};
+use synod_engine::{GroupId, TaskId, Token};
 use synod_http::Hosted;
 use synod_io::sync::lock;
 use synod_lifecycle::ClusterState;
@@ -36,7 +36,7 @@ pub(crate) fn seed(
     (rings, group): (GroupId, GroupId),
 ) -> (AnySeed, Dormant) {
     let proposer = log.connect_duties::<Ring, Oneshot<Ring>, RingProposer>();
-    let (config, mail) = (Config::new(node.node, Sound), Mail::default());
+    let (config, mail) = (Config::new(node.node), Mail::default());
     mail.lock().node_dir.clone_from(&node.dir);
     let volume = Volume::of(node);
     let (worker, batches) = mpsc::channel();

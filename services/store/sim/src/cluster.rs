@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use synod_check::regular::{Act, Recorded, check};
 use synod_check::{Operation, Return};
-use synod_engine::{Engine, NodeId, Unchecked, Violation, Without};
+use synod_engine::{Engine, NodeId, Unchecked, Violation};
 use synod_sim::{ClientId, Outside, Plan, Sim, Verdict, Workload, encoded_bytes};
 use synod_store_core::{
     Answer, Call, Config, Error, Expiry, Guarantee, Members, TimedAnswer, TimedCall,
@@ -48,7 +48,7 @@ impl Cluster {
     /// Creates a cluster of `nodes` nodes. The first `holders` are the store's founding members.
     pub(crate) fn new(
         plan: Plan,
-        config: Config<Without>,
+        config: Config,
         nodes: u64,
         holders: u64,
         clients: Vec<Client>,

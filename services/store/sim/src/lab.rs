@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use synod_engine::{Engine, NodeId, Unchecked, Without};
+use synod_engine::{Engine, NodeId, Unchecked};
 use synod_error::{ErrorMessage, bail};
 use synod_lab::{Action, Setting, Setup, SimOf, Spec, System, Textbook, running};
 use synod_sim::{ClientId, Entry, Sim, Transport};
@@ -114,13 +114,14 @@ impl System for Quorums {
     fn build(setup: &Setup) -> Result<(Self, SimOf<Self>), String> {
         let [n, w, r] = ["n", "w", "r"].map(|name| setup.number(name) as u8);
         // Hellos and repair are rare, so that the messages of a request stand out.
-        let config = Config::<Without> {
+        let config = Config {
             tick_ms: 2_000,
             timeout_ms: 4_000,
             repair_ms: 20_000,
             round_ms: 1 << 40,
             partition_bits: 0,
-            ..Config::new(NodeId(0), setup.rules())
+            rules: setup.rules(),
+            ..Config::new(NodeId(0))
         };
         let world = World::shared(config, n.into(), n.into());
         // The lab's disks sync at once, so no row has a sync to overtake.

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use synod_engine::{Input, NodeId, TaskId, Token, Without};
+use synod_engine::{Input, NodeId, TaskId, Token};
 use synod_sim::{App, AppContext, Caller, ClientId};
 use synod_store_core::{
     Backlog, Batch, Command, Config, Disk, DiskIncarnation, Done, Error, Event, Fault, Members,
@@ -14,13 +14,13 @@ use synod_store_core::{
 };
 
 /// The engine, with all rules or without some: one type for both is compiled once.
-pub(crate) type Node = Store<Without>;
+pub(crate) type Node = Store;
 
 pub(crate) const ALWAYS_PPM: u32 = 1_000_000;
 
 /// The state that survives crashes, and the settings that a scenario may change at any time.
 pub(crate) struct World {
-    pub(crate) config: Config<Without>,
+    pub(crate) config: Config,
     pub(crate) disks: BTreeMap<NodeId, Memory>,
     /// The log's last ring.
     pub(crate) ring: Ring,
@@ -43,7 +43,7 @@ pub(crate) type Shared = Rc<RefCell<World>>;
 
 impl World {
     /// The world of `nodes` nodes. The first `holders` are the store's founding members.
-    pub(crate) fn shared(config: Config<Without>, nodes: u64, holders: u64) -> Shared {
+    pub(crate) fn shared(config: Config, nodes: u64, holders: u64) -> Shared {
         let [holders, others] =
             [1..=holders, holders + 1..=nodes].map(|ids| ids.map(NodeId).collect());
         let (members, sync) = (Some(Members { holders, others }), Duration::from_millis(1));
@@ -63,7 +63,7 @@ impl World {
     }
 
     /// Opens a copy of a node's disk.
-    pub(crate) fn inspect(&self, node: NodeId) -> Replica<Memory, Without> {
+    pub(crate) fn inspect(&self, node: NodeId) -> Replica<Memory> {
         let copy = self.disks.get(&node).map(Memory::backup).unwrap_or_default();
         Replica::open(Config { node, ..self.config }, copy, DiskIncarnation(node.0))
             .expect("the disk is its own")
@@ -194,7 +194,7 @@ impl Disk for Memory {
 
 pub(crate) struct Machine {
     world: Shared,
-    pub(crate) replica: Option<Replica<Memory, Without>>,
+    pub(crate) replica: Option<Replica<Memory>>,
     batch: Option<(TaskId, Batch)>,
     /// The results that wait for a sync, the oldest first.
     unsynced: VecDeque<(TaskId, Option<Done>)>,

@@ -79,7 +79,7 @@ pub(crate) fn run(plan: Plan, rules: Without) -> Run {
 
 fn simulate(plan: Plan, rules: Without, setup: Setup) -> Cluster {
     // With the default of 1,024 partitions, a run would mostly compute layouts.
-    let config = Config { partition_bits: 6, ..Config::new(NodeId(0), rules) };
+    let config = Config { partition_bits: 6, rules, ..Config::new(NodeId(0)) };
     let world = World::shared(config, NODES, NODES);
     let engines = (1..=NODES).map(NodeId).map(|node| (node, Config { node, ..config }));
     let writer = Writer { setup, span: None, writes: BTreeMap::new() };

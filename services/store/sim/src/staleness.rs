@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use synod_engine::{NodeId, Without};
+use synod_engine::NodeId;
 use synod_sim::{Mix, Odds, Plan, Span};
 use synod_store_core::{Call, Command, Config, Conflicts, Keyspace, Level, Operation, Tuning};
 
@@ -55,7 +55,7 @@ pub struct Staleness {
 /// If the tuning is invalid for five nodes, or `pairs` is 0.
 #[must_use]
 pub fn measure([n, w, r]: [u8; 3], pairs: u32, seed: u64) -> Staleness {
-    let config = Config { partition_bits: 4, ..Config::new(NodeId(0), Without::default()) };
+    let config = Config { partition_bits: 4, ..Config::new(NodeId(0)) };
     let plan = Plan { seed, mix: MIX, ..Plan::default() };
     let mut cluster = Cluster::new(plan, config, NODES, NODES, Vec::new());
     cluster.sim.run_for(Duration::from_secs(10));

@@ -72,16 +72,11 @@ fn only_quorums_that_do_not_overlap_read_stale_values_and_not_for_long() {
 
 type Scenario = Cluster;
 
-fn config() -> Config<Without> {
-    Config {
-        partition_bits: 3,
-        page_rows: 7,
-        round_ms: 1_000,
-        ..Config::new(NodeId(0), Without::default())
-    }
+fn config() -> Config {
+    Config { partition_bits: 3, page_rows: 7, round_ms: 1_000, ..Config::new(NodeId(0)) }
 }
 
-fn scenario(nodes: u64, config: Config<Without>, seed: u64) -> Scenario {
+fn scenario(nodes: u64, config: Config, seed: u64) -> Scenario {
     let plan = Plan { seed, mix: Mix::CALM, ..Plan::default() };
     let mut scenario = Cluster::new(plan, config, nodes, nodes, Vec::new());
     scenario.settle();

@@ -62,7 +62,8 @@ pub fn run(plan: Plan, rules: Without) -> Run {
         round_ms: [0, 0, 3_000][random.below(3) as usize],
         partition_bits: random.between(0, 3) as u8,
         page_rows: random.between(1, 8) as usize,
-        ..Config::new(NodeId(0), rules)
+        rules,
+        ..Config::new(NodeId(0))
     };
     let (nodes, loses_disks) = (random.between(3, 6), random.chance(500_000));
     let least = if loses_disks { 3 } else { 1 };

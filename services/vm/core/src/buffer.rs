@@ -10,6 +10,8 @@ use alloc::vec::Vec;
 use core::mem;
 use core::time::Duration;
 
+use synod_engine::Without;
+
 use crate::clock::Clocks;
 use crate::entry::BATCH_BYTES;
 use crate::{Divergence, Entry, Inbound, Need, Outbound, Position, Rules, Time, World};
@@ -49,10 +51,11 @@ pub enum Served {
     Wait(Option<Duration>),
 }
 
-/// The buffer of log entries, inputs and progress between a guest and its engine.
+/// The buffer of log entries, inputs and progress between a guest and its engine. It starts in
+/// replay mode.
 #[derive(Clone, Debug, Default)]
-pub struct Buffer<R> {
-    rules: R,
+pub struct Buffer {
+    rules: Without,
     unread: VecDeque<Entry>,
     inputs: VecDeque<Inbound>,
     is_live: bool,
@@ -64,9 +67,9 @@ pub struct Buffer<R> {
     progress_bytes: usize,
 }
 
-impl<R: Rules + Default> Buffer<R> {
-    /// Creates a buffer in replay mode.
-    pub fn new(rules: R) -> Self {
+impl Buffer {
+    /// A buffer with rules disabled, for simulations and tests.
+    pub fn with_rules(rules: Without) -> Self {
         Self { rules, ..Self::default() }
     }
 

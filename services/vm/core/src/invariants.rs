@@ -5,7 +5,7 @@ use alloc::format;
 
 use synod_engine::{Effect, Invariants, NodeId, Violation};
 
-use crate::{Message, Outbound, Rules, Vm};
+use crate::{Message, Outbound, Vm};
 
 /// Checks invariants 1 and 2 by recording each epoch's primary and each output.
 #[derive(Clone, Debug, Default)]
@@ -14,8 +14,8 @@ pub struct Checks {
     outputs: BTreeMap<u64, Outbound>,
 }
 
-impl<R: Rules> Invariants<Vm<R>> for Checks {
-    fn performed(&mut self, node: NodeId, effect: &Effect<Vm<R>>) -> Result<(), Violation> {
+impl Invariants<Vm> for Checks {
+    fn performed(&mut self, node: NodeId, effect: &Effect<Vm>) -> Result<(), Violation> {
         let Effect::Send { message: Message::Outputs { epoch, first, outputs, .. }, .. } = effect
         else {
             return Ok(());

@@ -6,9 +6,9 @@ use alloc::vec::Vec;
 
 use synod_engine::{Effect, Engine as _, Input, Narrative, Scene, To};
 
-use crate::{Event, Message, Notice, Order, Request, Rules, Standing, Vm};
+use crate::{Event, Message, Notice, Order, Request, Standing, Vm};
 
-pub(crate) fn narrate<R: Rules>(scene: &Scene<'_, Vm<R>>, narrative: &mut Narrative) {
+pub(crate) fn narrate(scene: &Scene<'_, Vm>, narrative: &mut Narrative) {
     let mut clauses = Vec::from_iter(ran(scene));
     clauses.extend(scene.effects.iter().filter_map(|effect| performed(scene, effect)));
     if !clauses.is_empty() {
@@ -17,7 +17,7 @@ pub(crate) fn narrate<R: Rules>(scene: &Scene<'_, Vm<R>>, narrative: &mut Narrat
 }
 
 /// Describes the progress of the guest.
-fn ran<R: Rules>(scene: &Scene<'_, Vm<R>>) -> Option<String> {
+fn ran(scene: &Scene<'_, Vm>) -> Option<String> {
     let Input::Request { request: Request::Ran(progress), .. } = scene.input else { return None };
     let (position, count) = (progress.position, progress.outputs.len());
     let outputs = (count > 0).then(|| span("output", position.outputs + 1 - count as u64, count));
@@ -36,7 +36,7 @@ fn ran<R: Rules>(scene: &Scene<'_, Vm<R>>) -> Option<String> {
     }
 }
 
-fn performed<R: Rules>(scene: &Scene<'_, Vm<R>>, effect: &Effect<Vm<R>>) -> Option<String> {
+fn performed(scene: &Scene<'_, Vm>, effect: &Effect<Vm>) -> Option<String> {
     let (to, message) = match effect {
         Effect::Send { message: Message::Notice(notice), .. } => return Some(noticed(notice)),
         Effect::Send { to: To::Node(to), message, .. } => (to, message),

@@ -7,29 +7,29 @@ use core::hash::{Hash, Hasher};
 use core::mem;
 
 use synod_engine::{
-    Context, Corrupt, Engine, Input, Instant, LinkState, Narrative, NoRecord, NodeId, Scene, Sound,
-    TaskId,
+    Context, Corrupt, Engine, Input, Instant, LinkState, Narrative, NoRecord, NodeId, Scene,
+    TaskId, Without,
 };
 
 use crate::members::Members;
 use crate::role::{Backup, Ledger, Next, Primary, Relay};
 use crate::{
-    Config, Done, Event, Health, LogStop, Message, Notice, Request, Rules, Standing, Status, Task,
+    Config, Done, Event, Health, LogStop, Message, Notice, Request, Standing, Status, Task,
 };
 
 /// A node of a virtual machine: a relay, or one of its replicas.
 #[derive(Clone, Debug)]
-pub struct Vm<R = Sound> {
-    core: Core<R>,
+pub struct Vm {
+    core: Core,
     role: Role,
 }
 
 /// The state that all roles share.
 #[derive(Clone, Debug)]
-pub(crate) struct Core<R> {
+pub(crate) struct Core {
     pub(crate) id: NodeId,
     pub(crate) config: Config,
-    pub(crate) rules: R,
+    pub(crate) rules: Without,
     pub(crate) members: Members,
     pub(crate) log_stop: Option<LogStop>,
     pub(crate) health: Health,
@@ -47,25 +47,23 @@ enum Role {
     Halted,
 }
 
-pub(crate) type Cx<'a, R> = Context<'a, Vm<R>>;
+pub(crate) type Cx<'a> = Context<'a, Vm>;
 
-impl<R: Rules> Core<R> {
-    pub(crate) fn start(&mut self, cx: &mut Cx<'_, R>, task: Task) {
+impl Core {
+    pub(crate) fn start(&mut self, cx: &mut Cx<'_>, task: Task) {
         self.tasks += 1;
         cx.start_task(TaskId(self.tasks), task);
     }
 }
 
-pub(crate) fn notify<R: Rules>(cx: &mut Cx<'_, R>, notice: Notice) {
+pub(crate) fn notify(cx: &mut Cx<'_>, notice: Notice) {
     cx.send_others(Message::Notice(notice));
 }
 
 impl Vm {
     /// The first relay, which appoints the first primary. All other nodes begin as spares.
     pub const RELAY: NodeId = NodeId(0);
-}
 
-impl<R: Rules> Vm<R> {
     /// The other nodes that sent a message within the failure timeout, each with its last
     /// status.
     pub fn members(&self) -> impl Iterator<Item = (NodeId, Status)> {
@@ -78,7 +76,7 @@ impl<R: Rules> Vm<R> {
     }
 
     /// Updates the state that all roles share, and sends this node's status to a peer that needs it.
-    fn observe(&mut self, cx: &mut Cx<'_, R>, input: &Input<Self>) {
+    fn observe(&mut self, cx: &mut Cx<'_>, input: &Input<Self>) {
         match *input {
             Input::Timer(()) => self.core.members.tick(),
             Input::Message { from, message: Message::Status(status) } => {
@@ -104,7 +102,7 @@ impl<R: Rules> Vm<R> {
         }
     }
 
-    fn dispatch(&mut self, cx: &mut Cx<'_, R>, input: Input<Self>) -> Next {
+    fn dispatch(&mut self, cx: &mut Cx<'_>, input: Input<Self>) -> Next {
         let core = &mut self.core;
         match (&mut self.role, input) {
             (Role::Halted, _) => {}
@@ -132,7 +130,7 @@ impl<R: Rules> Vm<R> {
         Next::Stay
     }
 
-    fn change(&mut self, cx: &mut Cx<'_, R>, next: Next) {
+    fn change(&mut self, cx: &mut Cx<'_>, next: Next) {
         self.role = match (mem::replace(&mut self.role, Role::Halted), next) {
             (_, Next::Halt(why)) => halt(cx, why),
             (Role::Spare, Next::Relay) => Role::Relay(Relay::default()),
@@ -155,7 +153,7 @@ impl<R: Rules> Vm<R> {
     }
 
     /// The parts of the status whose changes are sent at once.
-    fn urgent_status(&self) -> impl PartialEq + use<R> {
+    fn urgent_status(&self) -> impl PartialEq + use<> {
         let Status { standing, has_ended, is_claiming, log_stop, health, .. } = self.view();
         let follower =
             if let Standing::Primary { follower, .. } = standing { follower } else { None };
@@ -163,15 +161,15 @@ impl<R: Rules> Vm<R> {
     }
 }
 
-fn halt<R: Rules>(cx: &mut Cx<'_, R>, why: String) -> Role {
+fn halt(cx: &mut Cx<'_>, why: String) -> Role {
     notify(cx, Notice::Halts(why.clone()));
     cx.cancel_timer(());
     cx.emit(Event::Halted(why));
     Role::Halted
 }
 
-impl<R: Rules> Engine for Vm<R> {
-    type Config = (NodeId, Config, R);
+impl Engine for Vm {
+    type Config = (NodeId, Config, Without);
     type Message = Message;
     type Record = NoRecord;
     type Timer = ();
@@ -179,7 +177,7 @@ impl<R: Rules> Engine for Vm<R> {
     type Event = Event;
     type Task = Task;
     type Output = Done;
-    type Rules = R;
+    type Rules = Without;
     type View = Status;
 
     fn new(config: Self::Config) -> Self {
@@ -194,7 +192,7 @@ impl<R: Rules> Engine for Vm<R> {
         match record {}
     }
 
-    fn step(&mut self, cx: &mut Cx<'_, R>, input: Input<Self>) {
+    fn step(&mut self, cx: &mut Cx<'_>, input: Input<Self>) {
         let is_tick = matches!(input, Input::Start | Input::Timer(()));
         if is_tick {
             cx.set_timer((), self.core.config.tick());

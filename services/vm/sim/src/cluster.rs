@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use synod_engine::{Engine, NodeId, Without};
+use synod_engine::{Engine, NodeId};
 use synod_sim::{Plan, Sim};
 use synod_vm_core::{Checks, Config, Standing, Vm};
 
@@ -24,7 +24,7 @@ pub const CONFIG: Config = Config {
     has_own_address: false,
 };
 
-type Nodes = Sim<Vm<Without>, Machine, Checks, FaultScript>;
+type Nodes = Sim<Vm, Machine, Checks, FaultScript>;
 
 /// A replica of a pair. As an index, it selects from `[primary, backup]`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

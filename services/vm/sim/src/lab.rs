@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use synod_engine::{Engine, NodeId, Token, Without};
+use synod_engine::{Engine, NodeId, Token};
 use synod_error::{ErrorMessage, bail};
 use synod_lab::{Action, Setting, Setup, SimOf, Spec, System, Textbook, running};
 use synod_sim::{Entry, Sim, Transport};
@@ -179,7 +179,7 @@ impl Pair {
 }
 
 impl System for Pair {
-    type Engine = Vm<Without>;
+    type Engine = Vm;
     type App = Machine;
     type Invariants = Checks;
     type Workload = ();
@@ -301,7 +301,7 @@ impl System for Pair {
         Ok(())
     }
 
-    fn observe(&mut self, entry: &Entry<Vm<Without>>) {
+    fn observe(&mut self, entry: &Entry<Vm>) {
         match entry {
             Entry::Delivered { to, message: Message::Ack { received, .. }, .. } => {
                 self.channels.entry(*to).or_default().acknowledged = *received;

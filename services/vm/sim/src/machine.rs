@@ -15,7 +15,7 @@ use synod_vm_core::{
 
 use crate::guest::{CLIENTS, Guest, answer, describe, word};
 
-type Context<'a> = synod_sim::AppContext<'a, Vm<Without>, Machine>;
+type Context<'a> = synod_sim::AppContext<'a, Vm, Machine>;
 
 /// The timeout of the guest's poll in seeded runs, and in the lab. Each timeout is a log entry.
 const POLL: Duration = Duration::from_millis(30);
@@ -93,7 +93,7 @@ impl Environment {
 /// The application of one simulated node.
 pub struct Machine {
     environment: Rc<RefCell<Environment>>,
-    buffer: Buffer<Without>,
+    buffer: Buffer,
     /// The stored log, by number.
     log: BTreeMap<u64, Entry>,
     unread_bytes: usize,
@@ -266,7 +266,7 @@ impl Machine {
     }
 }
 
-impl App<Vm<Without>> for Machine {
+impl App<Vm> for Machine {
     type Config = Rc<RefCell<Environment>>;
     type Call = ();
     type Answer = ();
@@ -280,7 +280,7 @@ impl App<Vm<Without>> for Machine {
             [(); 2].map(|()| context.rng().between(1 << 40, (1 << 40) + 2_000_000_000));
         let mut machine = Self {
             environment: environment.clone(),
-            buffer: Buffer::new(environment.borrow().rules),
+            buffer: Buffer::with_rules(environment.borrow().rules),
             log: BTreeMap::new(),
             unread_bytes: 0,
             clocks: Time { wall_ns, monotonic_ns },

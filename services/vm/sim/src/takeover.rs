@@ -25,8 +25,8 @@ const REPLICAS: u64 = 5;
 /// The interval at which clients and the network take a step.
 const STEP: Duration = Duration::from_millis(4);
 
-type Nodes = Sim<Vm<Without>, Replica, Checks, Clients>;
-type Context<'a> = Outside<'a, Vm<Without>, Replica>;
+type Nodes = Sim<Vm, Replica, Checks, Clients>;
+type Context<'a> = Outside<'a, Vm, Replica>;
 
 #[derive(Clone, Copy)]
 enum Fault {
@@ -44,7 +44,7 @@ struct Clients {
     faults: Vec<(Duration, Fault)>,
 }
 
-impl Workload<Vm<Without>, Replica> for Clients {
+impl Workload<Vm, Replica> for Clients {
     fn begin(&mut self, context: &mut Context<'_>) {
         use Fault::{CrashBackup, CrashPrimary, Move, Partition, PausePrimary};
         let (random, mut shared) = (context.rng(), self.shared.borrow_mut());

@@ -109,9 +109,9 @@ enum Fault {
     Crash(Side),
 }
 
-type Context<'a> = Outside<'a, Vm<Without>, Machine>;
+type Context<'a> = Outside<'a, Vm, Machine>;
 
-impl Workload<Vm<Without>, Machine> for FaultScript {
+impl Workload<Vm, Machine> for FaultScript {
     fn begin(&mut self, context: &mut Context<'_>) {
         let random = context.rng();
         *self = Self {

@@ -27,11 +27,8 @@ const CONFIRMATION_POLL: Duration = Duration::from_millis(50);
 
 /// A state machine that contains a [`Server`], which its driver shares with the connections.
 pub trait Replicated: StateMachine<Response = Applied> {
-    /// The rules of the server.
-    type Rules: Rules;
-
     /// Runs `look` on the server, whose [time](Server::set_time) must be current.
-    fn with_server<T>(&self, look: impl FnOnce(&Server<Self::Rules>) -> T) -> T;
+    fn with_server<T>(&self, look: impl FnOnce(&Server) -> T) -> T;
 }
 
 /// The timers of [`Expiry`].

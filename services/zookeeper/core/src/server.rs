@@ -15,7 +15,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use synod_engine::Sound;
+use synod_engine::Without;
 
 use crate::ensemble::Listing;
 use crate::watches::Watches;
@@ -195,10 +195,10 @@ pub struct ConnectionInfo {
 
 /// A node's server.
 #[derive(Debug)]
-pub struct Server<R = Sound> {
+pub struct Server {
     state: State,
     config: Config,
-    pub(crate) rules: R,
+    pub(crate) rules: Without,
     mode: Mode,
     time: Time,
     connections: BTreeMap<ConnectionId, Connection>,
@@ -220,12 +220,12 @@ pub struct Server<R = Sound> {
     changes: Vec<Change>,
 }
 
-impl<R: Rules> Server<R> {
+impl Server {
     /// Creates a server with the initial state. It starts [closed](Mode::Closed).
-    pub fn new(config: Config, rules: R) -> Self {
+    pub fn new(config: Config) -> Self {
         Self {
             state: State::default(),
-            rules,
+            rules: Without::default(),
             mode: Mode::Closed,
             time: Time::default(),
             connections: BTreeMap::new(),
@@ -243,6 +243,11 @@ impl<R: Rules> Server<R> {
             changes: Vec::new(),
             config,
         }
+    }
+
+    /// Disables rules, for simulations and tests.
+    pub fn with_rules(self, rules: Without) -> Self {
+        Self { rules, ..self }
     }
 
     /// The replicated state.

@@ -6,7 +6,7 @@ mod extremes;
 
 use alloc::vec::Vec;
 
-use synod_engine::{Random, Sound};
+use synod_engine::Random;
 
 use crate::client::{Client, Received};
 use crate::jute::Reader;
@@ -28,10 +28,11 @@ struct Link {
 
 impl Bench {
     fn new(cluster: u64, state: State) -> Self {
-        let mut server = Server::new(
-            Config { cluster, first_connection: state.zxid as u64, ..Config::default() },
-            Sound,
-        );
+        let mut server = Server::new(Config {
+            cluster,
+            first_connection: state.zxid as u64,
+            ..Config::default()
+        });
         server.install(state);
         server.set_mode(Mode::Serving);
         Self { server, index: 0, failure: None }

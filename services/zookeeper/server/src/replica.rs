@@ -14,7 +14,6 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use synod_consensus::{Index, Outcome, Refusal, RestoreError, StateMachine};
-use synod_engine::Sound;
 use synod_runtime::{Call, Handle, MemoryReservation, Reply};
 use synod_zookeeper_core::{
     Applied, Config, ConnectionId, Effects, Failure, Mode, Proposal, Replicated, Server, State,
@@ -46,7 +45,7 @@ pub(crate) struct Client {
 
 impl Shared {
     pub(crate) fn new(config: Config) -> Arc<Self> {
-        let inner = Inner { server: Server::new(config, Sound), clients: BTreeMap::new() };
+        let inner = Inner { server: Server::new(config), clients: BTreeMap::new() };
         Arc::new(Self {
             inner: Mutex::new(inner),
             is_half_changed: false.into(),
@@ -265,8 +264,6 @@ impl StateMachine for Replica {
 }
 
 impl Replicated for Replica {
-    type Rules = Sound;
-
     fn with_server<T>(&self, look: impl FnOnce(&Server) -> T) -> T {
         let server = &mut self.shared.lock().server;
         server.set_time(self.shared.time());

@@ -45,7 +45,7 @@ type Context<'a, L> = AppContext<'a, L, Node>;
 
 /// The server, which the replica and the driver both use.
 #[derive(Clone)]
-pub(crate) struct Shared(Rc<RefCell<Server<Without>>>, Rc<RefCell<Witness>>);
+pub(crate) struct Shared(Rc<RefCell<Server>>, Rc<RefCell<Witness>>);
 
 impl StateMachine for Shared {
     type Response = Applied;
@@ -83,9 +83,7 @@ impl StateMachine for Shared {
 }
 
 impl Replicated for Shared {
-    type Rules = Without;
-
-    fn with_server<T>(&self, look: impl FnOnce(&Server<Without>) -> T) -> T {
+    fn with_server<T>(&self, look: impl FnOnce(&Server) -> T) -> T {
         look(&self.0.borrow())
     }
 }
@@ -216,7 +214,7 @@ impl<L: ReplicatedLog> App<L> for Node {
         config.min_timeout_ms = 1;
 
         // A real node closes when it is cut off. This one serves on, which only asks more of the rules.
-        let mut server = Server::new(config, *rules);
+        let mut server = Server::new(config).with_rules(*rules);
         server.install(initial.clone());
         server.set_mode(Mode::Serving);
         server.confirm(context.now().as_millis() as u64);

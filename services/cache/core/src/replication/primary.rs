@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use synod_engine::{NodeId, Sound};
+use synod_engine::{NodeId, Without};
 
 use super::backlog::Backlog;
 use super::{Ack, Batch, History, InSync, Position, Replica, Rules, Start};
@@ -32,8 +32,8 @@ impl Default for Settings {
 
 /// The replication state of a shard's primary, for one epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Primary<R = Sound> {
-    rules: R,
+pub struct Primary {
+    rules: Without,
     settings: Settings,
     history: History,
     /// The position of the data at promotion.
@@ -85,9 +85,9 @@ enum SyncState {
     InSync,
 }
 
-impl<R: Rules> Primary<R> {
+impl Primary {
     pub(super) fn new(
-        rules: R,
+        rules: Without,
         history: History,
         inherited: Option<Position>,
         backlog: Option<Backlog>,
@@ -112,7 +112,7 @@ impl<R: Rules> Primary<R> {
     }
 
     /// Ends the role. Replies that are still held must never be sent.
-    pub fn demote(self) -> Replica<R> {
+    pub fn demote(self) -> Replica {
         Replica::demoted(self.rules, self.position(), self.backlog, self.map_version)
     }
 

@@ -1,14 +1,14 @@
 //! The replica's side: which primary it accepts, and how far its data reaches.
 
-use synod_engine::Sound;
+use synod_engine::Without;
 
 use super::backlog::Backlog;
 use super::{Ack, Batch, History, Position, Primary, Rules, Settings, Start};
 
 /// The replication state of a copy that is not the primary.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Replica<R = Sound> {
-    rules: R,
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
+pub struct Replica {
+    rules: Without,
     /// The end of the last batch, also during a full copy.
     applied: Option<Position>,
     /// The position that is reported to the election.
@@ -33,32 +33,30 @@ pub enum Refused {
     Gap,
 }
 
-impl<R: Rules> Replica<R> {
-    /// A copy without data.
-    pub fn new(rules: R) -> Self {
-        Self {
-            rules,
-            applied: None,
-            reported: None,
-            is_complete: false,
-            map_version: 0,
-            backlog: None,
-        }
+impl Replica {
+    /// A copy without data, with rules disabled, for simulations and tests.
+    pub fn with_rules(rules: Without) -> Self {
+        Self { rules, ..Self::default() }
     }
 
     /// A complete copy that was kept over a restart.
-    pub fn restored(rules: R, position: Position, map_version: u64) -> Self {
+    pub fn restored(position: Position, map_version: u64) -> Self {
         let position = Some(position);
         Self {
             applied: position,
             reported: position,
             is_complete: true,
             map_version,
-            ..Self::new(rules)
+            ..Self::default()
         }
     }
 
-    pub(super) fn demoted(rules: R, end: Position, backlog: Backlog, map_version: u64) -> Self {
+    pub(super) fn demoted(
+        rules: Without,
+        end: Position,
+        backlog: Backlog,
+        map_version: u64,
+    ) -> Self {
         let (end, backlog) = (Some(end), Some(backlog));
         Self { rules, applied: end, reported: end, is_complete: true, map_version, backlog }
     }
@@ -129,7 +127,7 @@ impl<R: Rules> Replica<R> {
 
     /// Makes this copy the primary. If it has no [position](Self::position), the caller must drop
     /// all data: an unfinished copy may hold values that never existed.
-    pub fn promote(self, history: History, settings: Settings, now_ms: u64) -> Primary<R> {
+    pub fn promote(self, history: History, settings: Settings, now_ms: u64) -> Primary {
         let mut primary =
             Primary::new(self.rules, history, self.reported, self.backlog, settings, now_ms);
         primary.observe_map(self.map_version);

@@ -12,8 +12,8 @@ const SETTINGS: Settings =
     Settings { backlog_bytes: 1 << 20, join_lag_bytes: 100, replica_timeout_ms: 1000 };
 
 struct Pair {
-    primary: Primary<Without>,
-    replica: Replica<Without>,
+    primary: Primary,
+    replica: Replica,
     now_ms: u64,
 }
 
@@ -21,7 +21,7 @@ fn history(epoch: u64) -> History {
     History { epoch, nonce: 7 }
 }
 
-fn promote(replica: Replica<Without>, history: History) -> Primary<Without> {
+fn promote(replica: Replica, history: History) -> Primary {
     let mut primary = replica.promote(history, SETTINGS, 0);
     primary.set_replicas(&[REPLICA]);
     primary.set_safe(true);
@@ -31,8 +31,8 @@ fn promote(replica: Replica<Without>, history: History) -> Primary<Without> {
 impl Pair {
     /// A safe pair with 5 bytes of effects, whose replica is recorded as in sync.
     fn new(rules: Without) -> Self {
-        let primary = promote(Replica::new(rules), history(1));
-        let mut pair = Self { primary, replica: Replica::new(rules), now_ms: 0 };
+        let primary = promote(Replica::with_rules(rules), history(1));
+        let mut pair = Self { primary, replica: Replica::with_rules(rules), now_ms: 0 };
         pair.primary.commit(b"first");
         assert!(pair.connect().is_full);
         pair.deliver();
@@ -117,7 +117,7 @@ fn is_kept(rule: &str, rules: Without) -> bool {
             pair.connect().is_full
         }
         "replica_checks_its_primary" => {
-            let mut restarted = promote(Replica::new(rules), History { epoch: 1, nonce: 8 });
+            let mut restarted = promote(Replica::with_rules(rules), History { epoch: 1, nonce: 8 });
             let start = restarted.attach(REPLICA, pair.replica.position(), 0).unwrap();
             pair.replica.start(1, &start) == Err(Refused::Restarted)
                 && pair.replica.start(2, &start) == Err(Refused::OtherEpoch)

@@ -7,7 +7,7 @@ use synod_cache_core::{CopyReport, Map, Picture, SLOTS, ShardId};
 use synod_consensus::Epoch;
 use synod_election::failover::Progress;
 use synod_election::failover::hosted::{self, Assignment};
-use synod_engine::{NodeId, Sound};
+use synod_engine::NodeId;
 use tracing::info;
 
 use super::follow::Source;
@@ -99,7 +99,7 @@ fn promote(state: &mut ShardState, assignment: &Assignment, now_ms: u64) {
 }
 
 fn take_replica(replication: &mut ShardReplication) -> Replica {
-    match std::mem::replace(&mut replication.role, Role::Replica(Replica::new(Sound))) {
+    match std::mem::replace(&mut replication.role, Role::Replica(Replica::default())) {
         Role::Primary(primary) => primary.demote(),
         Role::Replica(replica) => replica,
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use synod_cache_core::replication::{History, Position, Primary, Replica, Settings};
 use synod_cache_core::{Move, Phase, SLOTS};
-use synod_engine::{Instant, NodeId, Sound};
+use synod_engine::{Instant, NodeId};
 use tokio::sync::Notify;
 
 use super::export::Export;
@@ -105,7 +105,7 @@ impl ShardReplication {
     pub(crate) fn new(settings: Settings) -> Self {
         Self {
             effects: Vec::new(),
-            role: Role::Replica(Replica::new(Sound)),
+            role: Role::Replica(Replica::default()),
             settings,
             serial: 0,
             lease: None,
@@ -139,7 +139,7 @@ impl ShardReplication {
 
     /// Makes a new copy continue from a [saved position](Self::saved_position).
     pub(crate) fn restore(&mut self, position: Position, map_version: u64) {
-        self.role = Role::Replica(Replica::restored(Sound, position, map_version));
+        self.role = Role::Replica(Replica::restored(position, map_version));
     }
 
     pub(crate) fn connected_replicas(&self) -> impl Iterator<Item = NodeId> {

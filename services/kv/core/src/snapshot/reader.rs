@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use synod_codec::decode;
 use synod_codec::frame::{self, Frame};
 use synod_consensus::RestoreError;
+use synod_engine::Without;
 
 use super::events::{self, Saved};
 use super::{
@@ -24,7 +25,6 @@ use crate::leases::Lease;
 use crate::limits::{HISTORY_LIMIT_RANGE, MAX_COUNTER, MAX_SESSIONS, MAX_TXN_ACTIONS};
 use crate::message::{Entry, Event, Record, Revision, SessionId};
 use crate::mvcc::{KeyValue, LeaseId, NO_LEASE};
-use crate::rules::Rules;
 use crate::sessions::{Session, Sessions};
 use crate::store::Store;
 
@@ -33,10 +33,10 @@ use crate::store::Store;
 const OLD_FORMAT: u8 = 2;
 
 /// The store that `pieces` describe.
-pub(crate) fn read<R: Rules>(
-    rules: R,
+pub(crate) fn read(
+    rules: Without,
     pieces: impl Iterator<Item = Bytes>,
-) -> Result<Store<R>, RestoreError> {
+) -> Result<Store, RestoreError> {
     let mut buffer = BytesMut::new();
     let mut restoring = None;
     for piece in pieces {
@@ -63,13 +63,13 @@ fn decoded<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, RestoreError> {
 }
 
 /// A partly restored store, with the counts from the snapshot's header.
-struct Restoring<R: Rules> {
+struct Restoring {
     format: u8,
     summary: Summary,
     /// The kind of the last frame: kinds come in order.
     kind: u8,
     has_cluster: bool,
-    store: Store<R>,
+    store: Store,
     /// The keys and leases of an unfinished import.
     staged: Keys,
     history: Vec<Vec<Event>>,
@@ -77,8 +77,8 @@ struct Restoring<R: Rules> {
     latest: BTreeMap<Bytes, Arc<Record>>,
 }
 
-impl<R: Rules> Restoring<R> {
-    fn new(rules: R, frame: &Frame) -> Result<Self, RestoreError> {
+impl Restoring {
+    fn new(rules: Without, frame: &Frame) -> Result<Self, RestoreError> {
         let (format, body) = match (frame.kind, frame.payload.strip_prefix(NAME)) {
             (HEADER, Some([format @ (OLD_FORMAT | FORMAT), body @ ..])) => (*format, body),
             (HEADER, Some([format, ..])) => {
@@ -214,7 +214,7 @@ impl<R: Rules> Restoring<R> {
         Ok(())
     }
 
-    fn finish(mut self) -> Result<Store<R>, RestoreError> {
+    fn finish(mut self) -> Result<Store, RestoreError> {
         let counted = (self.store.sessions() as u64, self.store.keys() as u64);
         if counted != (self.summary.sessions, self.summary.keys) {
             return Err(refuse(alloc::format!(

@@ -12,7 +12,6 @@ use synod_consensus::{Outcome, Refusal, ReplicatedLog};
 use synod_engine::{NodeId, Violation};
 use synod_kv_core::Store;
 use synod_kv_core::message::{Answer, Command, Query, Response, SessionId};
-use synod_kv_core::rules::Rules;
 use synod_sim::replicated::{Answer as Reply, Call, Replica};
 use synod_sim::{ClientId, Outside, Rng, Verdict, Workload};
 
@@ -20,7 +19,7 @@ use crate::history::History;
 use crate::lanes::write;
 use crate::operation::op;
 
-type World<'a, L, R> = Outside<'a, L, Replica<Store<R>>>;
+type World<'a, L> = Outside<'a, L, Replica<Store>>;
 
 /// Timeout after which a clerk tries the next node.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(200);
@@ -161,11 +160,7 @@ impl Shared {
     }
 
     /// Starts the clerk's next call, or schedules another check.
-    fn turn<L, R>(&mut self, world: &mut World<'_, L, R>, client: ClientId)
-    where
-        L: ReplicatedLog,
-        R: Rules,
-    {
+    fn turn<L: ReplicatedLog>(&mut self, world: &mut World<'_, L>, client: ClientId) {
         let place = client.0 as usize;
         let has_work = !self.clerks[place].asked.is_empty() || self.habit != Habit::Rest;
         if self.clerks[place].busy.is_some() || !has_work {
@@ -182,27 +177,20 @@ impl Shared {
         self.begin(world, client, call, Some(operation));
     }
 
-    fn begin<L, R>(
+    fn begin<L: ReplicatedLog>(
         &mut self,
-        world: &mut World<'_, L, R>,
+        world: &mut World<'_, L>,
         client: ClientId,
         call: Call<Query>,
         operation: Option<usize>,
-    ) where
-        L: ReplicatedLog,
-        R: Rules,
-    {
+    ) {
         let busy = Busy { call, numbers: Vec::new(), operation };
         self.clerks[client.0 as usize].busy = Some(busy);
         self.send(world, client);
     }
 
     /// Sends the call, once more if it was sent before.
-    fn send<L, R>(&mut self, world: &mut World<'_, L, R>, client: ClientId)
-    where
-        L: ReplicatedLog,
-        R: Rules,
-    {
+    fn send<L: ReplicatedLog>(&mut self, world: &mut World<'_, L>, client: ClientId) {
         let clerk = &mut self.clerks[client.0 as usize];
         let nodes = if clerk.reaches.is_empty() { world.nodes() } else { &clerk.reaches };
         let node = nodes[clerk.node % nodes.len()];
@@ -212,21 +200,23 @@ impl Shared {
         self.later(world, client, REQUEST_TIMEOUT);
     }
 
-    fn later<L, R>(&mut self, world: &mut World<'_, L, R>, client: ClientId, after: Duration)
-    where
-        L: ReplicatedLog,
-        R: Rules,
-    {
+    fn later<L: ReplicatedLog>(
+        &mut self,
+        world: &mut World<'_, L>,
+        client: ClientId,
+        after: Duration,
+    ) {
         self.clerks[client.0 as usize].due = world.now() + after;
         world.wake(client, after);
     }
 
     /// Handles a refusal, following the leader hint if there is one.
-    fn refused<L, R>(&mut self, world: &mut World<'_, L, R>, client: ClientId, refusal: Refusal)
-    where
-        L: ReplicatedLog,
-        R: Rules,
-    {
+    fn refused<L: ReplicatedLog>(
+        &mut self,
+        world: &mut World<'_, L>,
+        client: ClientId,
+        refusal: Refusal,
+    ) {
         let clerk = &mut self.clerks[client.0 as usize];
         let nodes = if clerk.reaches.is_empty() { world.nodes() } else { &clerk.reaches };
         let leader = match refusal {
@@ -240,16 +230,12 @@ impl Shared {
     }
 
     /// A call is done, or a session open.
-    fn done<L, R>(
+    fn done<L: ReplicatedLog>(
         &mut self,
-        world: &mut World<'_, L, R>,
+        world: &mut World<'_, L>,
         client: ClientId,
         reply: Reply<Response, Answer>,
-    ) -> Result<(), Violation>
-    where
-        L: ReplicatedLog,
-        R: Rules,
-    {
+    ) -> Result<(), Violation> {
         let (clerk, now) = (&mut self.clerks[client.0 as usize], world.now());
         let operation = clerk.busy.take().and_then(|busy| busy.operation);
         match (operation, reply) {
@@ -285,13 +271,13 @@ impl Shared {
     }
 }
 
-impl<L: ReplicatedLog, R: Rules> Workload<L, Replica<Store<R>>> for Clerks {
-    fn begin(&mut self, world: &mut World<'_, L, R>) {
+impl<L: ReplicatedLog> Workload<L, Replica<Store>> for Clerks {
+    fn begin(&mut self, world: &mut World<'_, L>) {
         let mut shared = self.0.borrow_mut();
         (0..shared.clerks.len() as u32).for_each(|clerk| shared.turn(world, ClientId(clerk)));
     }
 
-    fn woken(&mut self, world: &mut World<'_, L, R>, client: ClientId) {
+    fn woken(&mut self, world: &mut World<'_, L>, client: ClientId) {
         let mut shared = self.0.borrow_mut();
         let clerk = &mut shared.clerks[client.0 as usize];
         if world.now() < clerk.due {
@@ -307,7 +293,7 @@ impl<L: ReplicatedLog, R: Rules> Workload<L, Replica<Store<R>>> for Clerks {
 
     fn answered(
         &mut self,
-        world: &mut World<'_, L, R>,
+        world: &mut World<'_, L>,
         client: ClientId,
         call: u64,
         reply: Reply<Response, Answer>,

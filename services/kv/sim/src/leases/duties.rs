@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use synod_consensus::Epoch;
-use synod_engine::Without;
 use synod_kv_core::message::{Answer, Entry, Query, Response};
 use synod_kv_core::mvcc::LeaseId;
 use synod_kv_core::{Clock, ClockTimer, LeaseRequest, Store};
@@ -15,7 +14,7 @@ pub(super) fn renewal(lease: LeaseId) -> Query {
 
 pub(crate) struct Expiry(Clock);
 
-impl Duties<Store<Without>> for Expiry {
+impl Duties<Store> for Expiry {
     const USES_DISK_RESERVE: bool = false;
 
     type Timer = ClockTimer;
@@ -25,11 +24,11 @@ impl Duties<Store<Without>> for Expiry {
         None
     }
 
-    fn has_begun(_: &Store<Without>, _: Epoch) -> bool {
+    fn has_begun(_: &Store, _: Epoch) -> bool {
         true
     }
 
-    fn start(_: &Store<Without>, orders: &mut Orders<ClockTimer>) -> Self {
+    fn start(_: &Store, orders: &mut Orders<ClockTimer>) -> Self {
         Self(Clock::start(orders))
     }
 
@@ -37,18 +36,13 @@ impl Duties<Store<Without>> for Expiry {
         self.0.applied(response, orders);
     }
 
-    fn fired(
-        &mut self,
-        store: &Store<Without>,
-        timer: ClockTimer,
-        orders: &mut Orders<ClockTimer>,
-    ) {
+    fn fired(&mut self, store: &Store, timer: ClockTimer, orders: &mut Orders<ClockTimer>) {
         self.0.fired(store, timer, orders);
     }
 
     fn asked(
         &mut self,
-        store: &Store<Without>,
+        store: &Store,
         query: &Query,
         orders: &mut Orders<ClockTimer>,
     ) -> Option<Answer> {

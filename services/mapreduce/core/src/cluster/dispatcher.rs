@@ -13,7 +13,6 @@ use super::{
     Activity, Answer, Assignment, AttemptView, JobId, JobView, Jobs, LINK_TIMEOUT_MS, Orders,
     Query, Report, SILENCE_MS, Stage, Step, StepId, WorkId, WorkerId, WorkerInfo, WorkerView,
 };
-use crate::rules::Rules;
 use crate::{Failure, Output, Phase};
 
 const SILENCE: Duration = Duration::from_millis(SILENCE_MS);
@@ -55,9 +54,9 @@ struct Finish {
     is_over: bool,
 }
 
-pub(super) struct Dispatcher<R> {
+pub(super) struct Dispatcher {
     workers: BTreeMap<WorkerId, Member>,
-    jobs: BTreeMap<JobId, Placement<R>>,
+    jobs: BTreeMap<JobId, Placement>,
     finishes: BTreeMap<JobId, Finish>,
     pub(super) draining: BTreeSet<NodeId>,
     changes: Vec<(JobId, u32, Change)>,
@@ -72,8 +71,8 @@ pub(super) struct Dispatcher<R> {
     has_ticked: bool,
 }
 
-impl<R: Rules> Dispatcher<R> {
-    pub(super) fn new(state: &Jobs<R>, random: u64, now: Instant, now_ms: u64) -> Self {
+impl Dispatcher {
+    pub(super) fn new(state: &Jobs, random: u64, now: Instant, now_ms: u64) -> Self {
         let has_begun = state.tasks().any(|(_, tasks)| tasks.epoch() > 0 && tasks.end().is_none());
         let mut dispatcher = Self {
             workers: BTreeMap::new(),
@@ -96,7 +95,7 @@ impl<R: Rules> Dispatcher<R> {
     }
 
     /// Starts and stops jobs and their last steps as the committed state demands.
-    pub(super) fn follow(&mut self, state: &Jobs<R>) {
+    pub(super) fn follow(&mut self, state: &Jobs) {
         let jobs = &state.contents.jobs;
         let is_scheduled = |job: &Job| job.running().is_some() && !job.is_committing();
         let finish_of = |job: &Job| {
@@ -196,7 +195,7 @@ impl<R: Rules> Dispatcher<R> {
     }
 
     /// Removes silent workers, moves map output off draining ones, and releases old jobs.
-    pub(super) fn tick(&mut self, state: &Jobs<R>, now: Instant) {
+    pub(super) fn tick(&mut self, state: &Jobs, now: Instant) {
         if now.since(self.last_tick) > SILENCE / 2 {
             // The leader itself was paused.
             self.workers.values_mut().for_each(|member| member.last_report = now);
@@ -228,7 +227,7 @@ impl<R: Rules> Dispatcher<R> {
     }
 
     /// Assigns work, and returns the orders for the workers that need new ones.
-    pub(super) fn dispatch(&mut self, state: &Jobs<R>, now: Instant) -> Vec<(WorkerId, Orders)> {
+    pub(super) fn dispatch(&mut self, state: &Jobs, now: Instant) -> Vec<(WorkerId, Orders)> {
         self.drop_unwanted();
         if now >= self.ready_at && !self.jobs.is_empty() {
             self.assign_tasks(now);
@@ -336,7 +335,7 @@ impl<R: Rules> Dispatcher<R> {
         }
     }
 
-    fn orders(&mut self, state: &Jobs<R>, worker: WorkerId) -> Option<Orders> {
+    fn orders(&mut self, state: &Jobs, worker: WorkerId) -> Option<Orders> {
         let prefetch = self.jobs.iter_mut().filter_map(|(id, job)| job.prefetch(*id, worker));
         let prefetch: Vec<_> = prefetch.collect();
         let member = self.workers.get_mut(&worker)?;
@@ -363,7 +362,7 @@ impl<R: Rules> Dispatcher<R> {
         Some(Orders { jobs: jobs.collect(), work, start, prefetch, addresses })
     }
 
-    fn assignment(&mut self, state: &Jobs<R>, id: WorkId) -> Option<Assignment> {
+    fn assignment(&mut self, state: &Jobs, id: WorkId) -> Option<Assignment> {
         let job = state.contents.jobs.get(&id.0)?;
         let step = match (id.1, &job.live) {
             (StepId::Attempt(attempt), _) => {
@@ -381,7 +380,7 @@ impl<R: Rules> Dispatcher<R> {
         Some(Assignment { id, paths, grant, run: job.run, step })
     }
 
-    pub(super) fn answer(&self, state: &Jobs<R>, query: Query, now: Instant) -> Option<Answer> {
+    pub(super) fn answer(&self, state: &Jobs, query: Query, now: Instant) -> Option<Answer> {
         let jobs = &state.contents.jobs;
         let view = |(id, job): (&JobId, &alloc::sync::Arc<Job>)| self.view(*id, job, now);
         Some(match query {

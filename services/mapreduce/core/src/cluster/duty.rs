@@ -7,7 +7,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::Epoch;
-use synod_engine::{Instant, NodeId, Sound};
+use synod_engine::{Instant, NodeId};
 use synod_replica::{Duties, InteractiveDuties};
 
 use super::dispatcher::Dispatcher;
@@ -51,9 +51,9 @@ pub enum DutyInput {
 }
 
 /// The leader's duties.
-pub struct Duty<R = Sound> {
+pub struct Duty {
     /// `None` until [`DutyInput::Start`].
-    dispatcher: Option<Dispatcher<R>>,
+    dispatcher: Option<Dispatcher>,
     incarnation: u64,
     /// The last batch that was applied.
     mark: Mark,
@@ -76,7 +76,7 @@ struct Proposed {
     since: Instant,
 }
 
-impl<R: Rules> Duty<R> {
+impl Duty {
     /// Proposes the next batch, or repeats one that may be lost.
     fn propose(&mut self, now_ms: u64, proposals: &mut Proposals) {
         let now = proposals.now();
@@ -104,18 +104,18 @@ impl<R: Rules> Duty<R> {
     }
 }
 
-impl<R: Rules> Duties<Jobs<R>> for Duty<R> {
+impl Duties<Jobs> for Duty {
     type Timer = ();
 
     fn begin(epoch: Epoch) -> Option<Bytes> {
         Some(Command::Begin(epoch).encoded())
     }
 
-    fn has_begun(state: &Jobs<R>, epoch: Epoch) -> bool {
+    fn has_begun(state: &Jobs, epoch: Epoch) -> bool {
         state.contents.epoch == epoch
     }
 
-    fn start(state: &Jobs<R>, _: &mut Proposals) -> Self {
+    fn start(state: &Jobs, _: &mut Proposals) -> Self {
         Self {
             dispatcher: None,
             incarnation: 0,
@@ -132,28 +132,23 @@ impl<R: Rules> Duties<Jobs<R>> for Duty<R> {
         self.has_news = true;
     }
 
-    fn fired(&mut self, state: &Jobs<R>, (): (), proposals: &mut Proposals) {
+    fn fired(&mut self, state: &Jobs, (): (), proposals: &mut Proposals) {
         proposals.set_timer((), TICK);
         if let Some(dispatcher) = &mut self.dispatcher {
             dispatcher.tick(state, proposals.now());
         }
     }
 
-    fn asked(
-        &mut self,
-        state: &Jobs<R>,
-        query: &Query,
-        proposals: &mut Proposals,
-    ) -> Option<Answer> {
+    fn asked(&mut self, state: &Jobs, query: &Query, proposals: &mut Proposals) -> Option<Answer> {
         self.dispatcher.as_ref()?.answer(state, *query, proposals.now())
     }
 }
 
-impl<R: Rules> InteractiveDuties<Jobs<R>> for Duty<R> {
+impl InteractiveDuties<Jobs> for Duty {
     type Input = DutyInput;
     type Output = (WorkerId, Orders);
 
-    fn receive(&mut self, state: &Jobs<R>, input: DutyInput, proposals: &mut Proposals) {
+    fn receive(&mut self, state: &Jobs, input: DutyInput, proposals: &mut Proposals) {
         let now = proposals.now();
         match (input, &mut self.dispatcher) {
             (DutyInput::Start { incarnation, now_ms }, _) => {
@@ -171,12 +166,7 @@ impl<R: Rules> InteractiveDuties<Jobs<R>> for Duty<R> {
         }
     }
 
-    fn flush(
-        &mut self,
-        state: &Jobs<R>,
-        proposals: &mut Proposals,
-        outputs: &mut Vec<Self::Output>,
-    ) {
+    fn flush(&mut self, state: &Jobs, proposals: &mut Proposals, outputs: &mut Vec<Self::Output>) {
         let Some(dispatcher) = &mut self.dispatcher else { return };
         let (now, mark) = (proposals.now(), state.contents.mark);
         if let Some(proposed) = self.proposed.take_if(|proposed| proposed.mark == mark) {

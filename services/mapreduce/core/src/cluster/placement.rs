@@ -9,7 +9,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use synod_engine::{Instant, NodeId};
+use synod_engine::{Instant, NodeId, Without};
 
 use super::job::{Change, Job, Live};
 use super::{JobId, Prefetch, Split, WorkerId, WorkerInfo};
@@ -56,9 +56,9 @@ struct HostQueue {
 }
 
 /// A running job on the leader. None of this state is durable.
-pub(super) struct Placement<R> {
+pub(super) struct Placement {
     pub(super) run: u32,
-    pub(super) scheduler: Scheduler<R>,
+    pub(super) scheduler: Scheduler,
     splits: Arc<[Split]>,
     max_running: usize,
     hosts: BTreeMap<NodeId, HostQueue>,
@@ -84,14 +84,15 @@ pub(super) struct Placement<R> {
     changes: Vec<Change>,
 }
 
-impl<R: Rules> Placement<R> {
-    pub(super) fn new(job: &Job, live: &Live, rules: R) -> Self {
+impl Placement {
+    pub(super) fn new(job: &Job, live: &Live, rules: Without) -> Self {
         let sizes = live.splits.iter().map(|split| split.bytes);
         let config = Config {
             storage: Storage::Own,
             max_failures: job.submission.max_attempts,
             backups: job.submission.backups,
-            ..Config::with_rules(NodeId(0), NodeId(0), sizes, job.submission.reduces, rules)
+            rules,
+            ..Config::new(NodeId(0), NodeId(0), sizes, job.submission.reduces)
         };
         let mut scheduler = Scheduler::new(Arc::new(config), live.tasks.clone());
         scheduler.start();

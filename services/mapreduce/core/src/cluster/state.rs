@@ -10,12 +10,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_codec::{decode, encode};
 use synod_consensus::{Epoch, Index, RestoreError, StateMachine};
-use synod_engine::Sound;
+use synod_engine::Without;
 use synod_error::{ErrorMessage, bail, message};
 
 use super::job::{Change, Job};
 use super::{AttemptLog, Grant, JobId, JobView, Seal, Stage, Submission, WorkerView};
-use crate::rules::Rules;
 use crate::{Phase, Tasks};
 
 /// Maximum number of map tasks in a job, whose submission must fit into one command.
@@ -144,21 +143,15 @@ pub struct Contents {
 }
 
 /// One node's copy of the jobs.
-#[derive(Clone, Debug)]
-pub struct Jobs<R = Sound> {
-    pub(super) rules: R,
+#[derive(Clone, Debug, Default)]
+pub struct Jobs {
+    pub(super) rules: Without,
     pub(super) contents: Contents,
 }
 
-impl Default for Jobs {
-    fn default() -> Self {
-        Self::new(Sound)
-    }
-}
-
-impl<R> Jobs<R> {
-    /// Creates a state without jobs.
-    pub fn new(rules: R) -> Self {
+impl Jobs {
+    /// A state without jobs whose duties lack some rules, for simulations and tests.
+    pub fn with_rules(rules: Without) -> Self {
         Self { rules, contents: Contents::default() }
     }
 
@@ -327,7 +320,7 @@ impl Submission {
     }
 }
 
-impl<R: Rules> StateMachine for Jobs<R> {
+impl StateMachine for Jobs {
     type Response = Response;
     type Query = Query;
     type Answer = Answer;

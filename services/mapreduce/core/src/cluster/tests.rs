@@ -6,8 +6,6 @@ use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use synod_engine::Sound;
-
 use super::*;
 use crate::{Attempt, Phase, Source, Task};
 
@@ -33,7 +31,7 @@ fn segments_are_fetched_once_and_in_batches_from_one_holder() {
         sources: (0..100).map(source).collect(),
     };
     let addresses = [2, 3].map(|id| (WorkerId(id), id.to_string())).into();
-    let mut worker = Worker::new(info(1), Sound);
+    let mut worker = Worker::new(info(1));
     worker.on_orders(Orders { prefetch: vec![prefetch], addresses, ..Orders::default() });
 
     let (mut fetched, mut requests) = (Vec::new(), 0);

@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use synod_engine::Sound;
+use synod_engine::Without;
 
 use super::{
     Activity, Assignment, Fetch, JobId, Orders, Report, Step, WorkId, WorkerId, WorkerInfo,
@@ -48,8 +48,8 @@ struct Waiting {
 }
 
 /// A worker's state. It is not durable.
-pub struct Worker<R = Sound> {
-    rules: R,
+pub struct Worker {
+    rules: Without,
     info: WorkerInfo,
     work: BTreeMap<WorkId, Activity>,
     waiting: BTreeMap<WorkId, Waiting>,
@@ -65,11 +65,11 @@ pub struct Worker<R = Sound> {
     has_news: bool,
 }
 
-impl<R: Rules> Worker<R> {
+impl Worker {
     /// Creates an idle worker.
-    pub fn new(info: WorkerInfo, rules: R) -> Self {
+    pub fn new(info: WorkerInfo) -> Self {
         Self {
-            rules,
+            rules: Without::default(),
             info,
             work: BTreeMap::new(),
             waiting: BTreeMap::new(),
@@ -81,6 +81,11 @@ impl<R: Rules> Worker<R> {
             effects: Vec::new(),
             has_news: false,
         }
+    }
+
+    /// Disables rules, for simulations and tests.
+    pub fn with_rules(self, rules: Without) -> Self {
+        Self { rules, ..self }
     }
 
     /// The worker's properties.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::Epoch;
-use synod_engine::{Violation, Without};
+use synod_engine::Violation;
 use synod_mapreduce_core::cluster::{
     Answer, Duty, DutyInput, JobId, Jobs, Orders, Query, Report, Response, Step, WorkerId,
 };
@@ -16,13 +16,13 @@ use synod_sim::Caller;
 use synod_sim::replicated::{Front, Port};
 
 type Proposals = synod_replica::Orders<()>;
-type State = Jobs<Without>;
+type State = Jobs;
 type Output = (WorkerId, Result<Orders, Violation>);
 
 /// The production duties. Orders are replaced by a violation if the committed state contradicts
 /// them, or has changed in a forbidden way.
 pub(super) struct CheckedDuty<const CONFIRMS_OUTPUTS: bool = true> {
-    duty: Duty<Without>,
+    duty: Duty,
     /// The committed results of the reduces.
     results: BTreeMap<(JobId, Task), Attempt>,
 }
@@ -58,7 +58,7 @@ impl<const CONFIRMS_OUTPUTS: bool> Duties<State> for CheckedDuty<CONFIRMS_OUTPUT
     type Timer = ();
 
     fn begin(epoch: Epoch) -> Option<Bytes> {
-        Duty::<Without>::begin(epoch)
+        Duty::begin(epoch)
     }
 
     fn has_begun(state: &State, epoch: Epoch) -> bool {

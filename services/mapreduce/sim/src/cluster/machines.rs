@@ -51,7 +51,7 @@ enum WorkerEvent {
 
 struct Machine {
     /// `None` while the machine is down.
-    worker: Option<Worker<Without>>,
+    worker: Option<Worker>,
     disk: Disk,
     /// The running steps, each with the number of its start.
     running: BTreeMap<WorkId, (u64, Assignment)>,
@@ -81,7 +81,7 @@ pub(super) struct Machines {
     wakes_at: Option<Duration>,
     pub(super) is_calm: bool,
     /// The final state. Set before the run is judged.
-    pub(super) state: Option<Jobs<Without>>,
+    pub(super) state: Option<Jobs>,
 }
 
 impl Machines {
@@ -197,8 +197,10 @@ impl Machines {
                 let (name, address) = (index.to_string(), id.0.to_string());
                 let (node, slots) = (Some(NodeId(index as u64 + 1)), 1 + id.0 as u32 % 3);
                 let machine = &mut self.machines[index];
-                machine.worker =
-                    Some(Worker::new(WorkerInfo { id, name, address, node, slots }, self.rules));
+                machine.worker = Some(
+                    Worker::new(WorkerInfo { id, name, address, node, slots })
+                        .with_rules(self.rules),
+                );
                 (machine.disk, machine.running) = Default::default();
                 self.schedule(outside, [0, 100], Event::At(index, id, WorkerEvent::Heartbeat));
             }
@@ -213,7 +215,7 @@ impl Machines {
         }
     }
 
-    fn worker(&mut self, index: usize) -> &mut Worker<Without> {
+    fn worker(&mut self, index: usize) -> &mut Worker {
         self.machines[index].worker.as_mut().expect("the machine is up")
     }
 

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use synod_engine::{Violation, Without, ensure};
+use synod_engine::{Violation, ensure};
 use synod_mapreduce_core::cluster::{Assignment, Fetch, JobId, Jobs, Step, Submission, WorkerId};
 use synod_mapreduce_core::{Attempt, Counters, Failure, Output, Phase, Work};
 
@@ -92,7 +92,7 @@ impl Files {
     }
 
     /// Checks the jobs that are done. Cancelled jobs have no tasks.
-    pub(super) fn check(&self, state: &Jobs<Without>) -> Result<(), Violation> {
+    pub(super) fn check(&self, state: &Jobs) -> Result<(), Violation> {
         state.tasks().try_for_each(|(job, tasks)| {
             ensure(self.published.contains_key(&job), "A job that is done has a result", || {
                 format!("job {job}")

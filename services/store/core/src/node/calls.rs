@@ -18,7 +18,7 @@ use super::write::{Writing, content};
 use crate::job::OVERHEAD_BYTES;
 use crate::{
     Address, Answer, Call, Deadline, DiskIncarnation, Entry, Error, Layout, Operation, Outcome,
-    Refusal, Ring, Rules, TimedAnswer, TimedCall, Tuning,
+    Refusal, Ring, TimedAnswer, TimedCall, Tuning,
 };
 
 /// Memory limit for calls. Beyond it, answered calls are ended first, and then new calls are
@@ -65,9 +65,9 @@ impl Caller {
         self.token.is_some()
     }
 
-    pub(super) fn answer<R: Rules>(
+    pub(super) fn answer(
         &mut self,
-        cluster: &mut Cluster<R>,
+        cluster: &mut Cluster,
         entries: Vec<(Entry, Vec<Option<Deadline>>)>,
         cursor: Option<u64>,
     ) {
@@ -82,7 +82,7 @@ impl Caller {
         }
     }
 
-    pub(super) fn fail<R: Rules>(&mut self, cluster: &mut Cluster<R>, error: Error) {
+    pub(super) fn fail(&mut self, cluster: &mut Cluster, error: Error) {
         if let Some(token) = self.token.take() {
             cluster.answer(token, Err(error));
         }
@@ -101,9 +101,9 @@ impl Calls {
         self.all.is_empty()
     }
 
-    pub(super) fn begin<R: Rules>(
+    pub(super) fn begin(
         &mut self,
-        cluster: &mut Cluster<R>,
+        cluster: &mut Cluster,
         token: Token,
         call: TimedCall,
         random: &mut Random,
@@ -125,9 +125,9 @@ impl Calls {
         }
     }
 
-    fn admit<R: Rules>(
+    fn admit(
         &self,
-        cluster: &mut Cluster<R>,
+        cluster: &mut Cluster,
         token: Token,
         timed: TimedCall,
         random: &mut Random,
@@ -166,9 +166,9 @@ impl Calls {
         Ok(Pending { caller, work, deadline: cluster.deadline(), round, size_bytes })
     }
 
-    pub(super) fn replied<R: Rules>(
+    pub(super) fn replied(
         &mut self,
-        cluster: &mut Cluster<R>,
+        cluster: &mut Cluster,
         from: NodeId,
         id: u64,
         outcome: Outcome,
@@ -183,12 +183,7 @@ impl Calls {
     }
 
     /// Makes a write send its row to `owner` once more.
-    pub(super) fn spread_again<R: Rules>(
-        &mut self,
-        cluster: &mut Cluster<R>,
-        owner: NodeId,
-        id: u64,
-    ) {
+    pub(super) fn spread_again(&mut self, cluster: &mut Cluster, owner: NodeId, id: u64) {
         self.update(cluster, id, |call, cluster| match &mut call.work {
             Work::Write(write) => write.forget_request(cluster, owner),
             Work::Read(_) => unreachable!("only writes join bundles"),
@@ -196,18 +191,18 @@ impl Calls {
     }
 
     /// Re-evaluates all calls after a node went down.
-    pub(super) fn advance_all<R: Rules>(&mut self, cluster: &mut Cluster<R>) {
+    pub(super) fn advance_all(&mut self, cluster: &mut Cluster) {
         self.ids(|_| true).into_iter().for_each(|id| self.update(cluster, id, |_, _| {}));
     }
 
-    pub(super) fn expire<R: Rules>(&mut self, cluster: &mut Cluster<R>) {
+    pub(super) fn expire(&mut self, cluster: &mut Cluster) {
         for id in self.ids(|call| call.deadline <= cluster.now) {
             self.update(cluster, id, |call, _| call.caller.is_overdue = true);
         }
     }
 
     /// The ring has changed from `old`: every call asks again, unless its keyspace was dropped.
-    pub(super) fn recount<R: Rules>(&mut self, cluster: &mut Cluster<R>, old: &Ring) {
+    pub(super) fn recount(&mut self, cluster: &mut Cluster, old: &Ring) {
         let is_dropped = |call: &Pending| {
             let place = usize::from(call.caller.keyspace);
             old.keyspaces.get(place) != cluster.layout.ring.keyspaces.get(place)
@@ -234,11 +229,11 @@ impl Calls {
         self.all.iter().filter(|(_, call)| is_meant(call)).map(|(id, _)| *id).collect()
     }
 
-    fn update<R: Rules>(
+    fn update(
         &mut self,
-        cluster: &mut Cluster<R>,
+        cluster: &mut Cluster,
         id: u64,
-        change: impl FnOnce(&mut Pending, &mut Cluster<R>),
+        change: impl FnOnce(&mut Pending, &mut Cluster),
     ) {
         let btree_map::Entry::Occupied(mut entry) = self.all.entry(id) else { return };
         let call = entry.get_mut();
@@ -260,7 +255,7 @@ impl Calls {
 
 impl Pending {
     /// Advances the call. Returns whether it still waits for replies.
-    fn advance<R: Rules>(&mut self, cluster: &mut Cluster<R>) -> bool {
+    fn advance(&mut self, cluster: &mut Cluster) -> bool {
         let goes_on = match &mut self.work {
             Work::Read(read) => read.advance(cluster, &mut self.caller),
             Work::Write(write) => write.advance(cluster, &mut self.caller),

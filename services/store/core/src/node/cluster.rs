@@ -24,8 +24,8 @@ use crate::{
 };
 
 #[derive(Clone, Debug)]
-pub(super) struct Cluster<R> {
-    pub(super) config: Config<R>,
+pub(super) struct Cluster {
+    pub(super) config: Config,
     /// The time of this step.
     pub(super) now: Instant,
     pub(super) layout: Arc<Layout>,
@@ -79,8 +79,8 @@ impl Peer {
     }
 }
 
-impl<R: Rules> Cluster<R> {
-    pub(super) fn new(config: Config<R>) -> Self {
+impl Cluster {
+    pub(super) fn new(config: Config) -> Self {
         Self {
             config,
             now: Instant::START,

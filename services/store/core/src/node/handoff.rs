@@ -10,7 +10,7 @@ use synod_engine::{Instant, NodeId};
 use super::cluster::Cluster;
 use super::poll::Poll;
 use crate::layout::{Nodes, Owners};
-use crate::{Address, Job, Outcome, Rules};
+use crate::{Address, Job, Outcome};
 
 /// The handoff in one epoch.
 #[derive(Clone, Debug, Default)]
@@ -48,7 +48,7 @@ impl Handoff {
         self.pass.as_ref().is_some_and(|pass| pass.id == id)
     }
 
-    pub(super) fn tick<R: Rules>(&mut self, cluster: &mut Cluster<R>) {
+    pub(super) fn tick(&mut self, cluster: &mut Cluster) {
         self.offered = self.offered & cluster.writable;
         self.pass.take_if(|pass| pass.deadline <= cluster.now);
         let has_work = !self.is_done || cluster.holdings.is_some_and(|holdings| holdings.hints > 0);
@@ -61,18 +61,13 @@ impl Handoff {
         }
     }
 
-    fn read<R: Rules>(&mut self, cluster: &mut Cluster<R>, from: Address, is_clean: bool) {
+    fn read(&mut self, cluster: &mut Cluster, from: Address, is_clean: bool) {
         let id = cluster.id();
         cluster.ask(cluster.config.node, id, Job::Hints(from));
         self.pass = Some(Pass { id, deadline: cluster.deadline(), is_clean, page: None });
     }
 
-    pub(super) fn replied<R: Rules>(
-        &mut self,
-        cluster: &mut Cluster<R>,
-        from: NodeId,
-        outcome: Outcome,
-    ) {
+    pub(super) fn replied(&mut self, cluster: &mut Cluster, from: NodeId, outcome: Outcome) {
         let (Some(mut pass), layout) = (self.pass.take(), cluster.layout.clone()) else { return };
         let owners = |address: &Address| layout.owners_of(address).all();
         let page = match (pass.page.take(), outcome) {

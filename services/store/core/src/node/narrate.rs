@@ -8,11 +8,10 @@ use bytes::Bytes;
 use synod_engine::{Effect, Engine, Input, Narrative, NodeId, Scene, To, all};
 
 use crate::{
-    Address, Answer, Call, Event, Job, Level, Message, Operation, Outcome, Request, Row, Rules,
-    Store,
+    Address, Answer, Call, Event, Job, Level, Message, Operation, Outcome, Request, Row, Store,
 };
 
-pub(super) fn narrate<R: Rules>(scene: &Scene<'_, Store<R>>, narrative: &mut Narrative) {
+pub(super) fn narrate(scene: &Scene<'_, Store>, narrative: &mut Narrative) {
     let mut clauses = Vec::from_iter(received(scene));
     clauses.extend(asked(scene));
     for effect in scene.effects {
@@ -40,7 +39,7 @@ pub(super) fn narrate<R: Rules>(scene: &Scene<'_, Store<R>>, narrative: &mut Nar
 }
 
 /// Describes the input, if it is a call or a reply to one.
-fn received<R: Rules>(scene: &Scene<'_, Store<R>>) -> Option<String> {
+fn received(scene: &Scene<'_, Store>) -> Option<String> {
     match scene.input {
         Input::Request { request: Request::Call(timed), .. } => Some(began(&timed.call)),
         Input::Message { from, message: Message::Reply(_, outcome) } => match outcome {

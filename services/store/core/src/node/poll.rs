@@ -8,7 +8,7 @@ use synod_engine::NodeId;
 
 use super::cluster::Cluster;
 use crate::layout::Nodes;
-use crate::{Job, Layout, Outcome, Refusal, Rules};
+use crate::{Job, Layout, Outcome, Refusal};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Poll {
@@ -20,9 +20,9 @@ pub(super) struct Poll {
 
 impl Poll {
     /// Asks those of `nodes` that were not asked yet.
-    pub(super) fn ask<R: Rules>(
+    pub(super) fn ask(
         &mut self,
-        cluster: &mut Cluster<R>,
+        cluster: &mut Cluster,
         id: u64,
         nodes: Nodes,
         job: impl Fn(NodeId) -> Job,
@@ -31,11 +31,11 @@ impl Poll {
     }
 
     /// Like [`ask`](Self::ask), but `send` sends the job.
-    pub(super) fn ask_with<R: Rules>(
+    pub(super) fn ask_with(
         &mut self,
-        cluster: &mut Cluster<R>,
+        cluster: &mut Cluster,
         nodes: Nodes,
-        send: impl Fn(&mut Cluster<R>, NodeId),
+        send: impl Fn(&mut Cluster, NodeId),
     ) {
         let new = nodes - self.asked - self.failed;
         if !new.is_empty() {
@@ -70,9 +70,9 @@ impl Poll {
 
     /// Builds the error message for a missed quorum, W or R, with the problem of each `missing`
     /// node.
-    pub(super) fn explain<R: Rules>(
+    pub(super) fn explain(
         &self,
-        cluster: &Cluster<R>,
+        cluster: &Cluster,
         (name, (needed, there)): (char, (usize, usize)),
         missing: Nodes,
     ) -> String {

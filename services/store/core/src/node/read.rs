@@ -13,7 +13,7 @@ use super::calls::{Caller, seal};
 use super::cluster::Cluster;
 use super::poll::Poll;
 use crate::layout::Nodes;
-use crate::{Address, Deadline, Entry, Error, Job, Layout, Outcome, Range, Row, Rules};
+use crate::{Address, Deadline, Entry, Error, Job, Layout, Outcome, Range, Row};
 
 #[derive(Clone, Debug)]
 pub(super) struct Reading {
@@ -55,7 +55,7 @@ impl Reading {
         }
     }
 
-    pub(super) fn recount<R: Rules>(&mut self, cluster: &mut Cluster<R>, caller: &mut Caller) {
+    pub(super) fn recount(&mut self, cluster: &mut Cluster, caller: &mut Caller) {
         caller.id = cluster.id();
         *self = match &self.subject {
             Subject::Key { address, .. } => Self::get(address.clone()),
@@ -65,12 +65,7 @@ impl Reading {
         };
     }
 
-    pub(super) fn replied<R: Rules>(
-        &mut self,
-        cluster: &Cluster<R>,
-        from: NodeId,
-        outcome: Outcome,
-    ) {
+    pub(super) fn replied(&mut self, cluster: &Cluster, from: NodeId, outcome: Outcome) {
         self.poll.count(&cluster.layout, from, &outcome);
         match (&mut self.subject, outcome) {
             (Subject::Key { row, checksums, .. }, Outcome::Row(theirs)) => {
@@ -96,11 +91,7 @@ impl Reading {
     }
 
     /// Advances the read. Returns whether it still waits for replies.
-    pub(super) fn advance<R: Rules>(
-        &mut self,
-        cluster: &mut Cluster<R>,
-        caller: &mut Caller,
-    ) -> bool {
+    pub(super) fn advance(&mut self, cluster: &mut Cluster, caller: &mut Caller) -> bool {
         let Self { subject, poll } = self;
         let up = if caller.is_overdue { Nodes::default() } else { cluster.up };
         let owners = subject.owners(&cluster.layout);
@@ -155,7 +146,7 @@ impl Subject {
         }
     }
 
-    fn entries<R: Rules>(&self, cluster: &Cluster<R>) -> Result<Vec<TimedEntry>, Error> {
+    fn entries(&self, cluster: &Cluster) -> Result<Vec<TimedEntry>, Error> {
         match self {
             Self::Key { address, row, .. } => Ok([entry(cluster, address, row)?].into()),
             Self::Page { rows, .. } => {
@@ -175,11 +166,7 @@ impl Subject {
 
 /// The part of a merged row that a client sees. Replicas expire values a little late, or not at all
 /// without a majority, so the values that are past their deadlines are hidden here.
-fn entry<R: Rules>(
-    cluster: &Cluster<R>,
-    address: &Address,
-    row: &Row,
-) -> Result<TimedEntry, Error> {
+fn entry(cluster: &Cluster, address: &Address, row: &Row) -> Result<TimedEntry, Error> {
     let mut values = Vec::new();
     let mut deadlines = Vec::new();
     for (value, deadline_ms) in row.timed_values(cluster.layout.conflicts(address.keyspace)) {
@@ -193,7 +180,7 @@ fn entry<R: Rules>(
     Ok((Entry { key: address.key.clone(), values, context }, deadlines))
 }
 
-fn deadline<R: Rules>(cluster: &Cluster<R>, unix_ms: u64) -> Result<Deadline, Error> {
+fn deadline(cluster: &Cluster, unix_ms: u64) -> Result<Deadline, Error> {
     let now_ms = cluster.read_time_ms().ok_or_else(|| {
         Error::Unavailable(format!("node {} has not read its clock yet", cluster.config.node.0))
     })?;

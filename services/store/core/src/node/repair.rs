@@ -16,7 +16,7 @@ use synod_gossip::tree::Span;
 use super::cluster::Cluster;
 use crate::gaps::{self, Gap};
 use crate::layout::Nodes;
-use crate::{Address, Job, Outcome, Range, Refusal, Rules};
+use crate::{Address, Job, Outcome, Range, Refusal};
 
 /// Maximum number of spans compared in one job.
 const SPANS_AT_ONCE: usize = 256;
@@ -52,12 +52,12 @@ struct Pull {
 }
 
 impl Repair {
-    pub(super) fn is_done<R: Rules>(&self, cluster: &Cluster<R>) -> bool {
+    pub(super) fn is_done(&self, cluster: &Cluster) -> bool {
         (cluster.layout.everybody.all() - cluster.me() - self.pulled).is_empty()
     }
 
     /// Whether all pulls are done, and a write that this node has lost may still be missing.
-    pub(super) fn leaves_gaps<R: Rules>(&self, cluster: &Cluster<R>) -> bool {
+    pub(super) fn leaves_gaps(&self, cluster: &Cluster) -> bool {
         if cluster.gaps.is_empty() || !self.is_done(cluster) {
             return false;
         }
@@ -75,7 +75,7 @@ impl Repair {
     }
 
     /// Starts a pull: immediately if the round needs one, otherwise every `repair_ms`.
-    pub(super) fn tick<R: Rules>(&mut self, cluster: &mut Cluster<R>) {
+    pub(super) fn tick(&mut self, cluster: &mut Cluster) {
         self.pull.take_if(|pull| pull.deadline <= cluster.now);
         let (layout, me) = (cluster.layout.clone(), cluster.me());
         let pause = Duration::from_millis(cluster.config.repair_ms);
@@ -104,7 +104,7 @@ impl Repair {
         self.replied(cluster, Outcome::Stored);
     }
 
-    pub(super) fn replied<R: Rules>(&mut self, cluster: &mut Cluster<R>, outcome: Outcome) {
+    pub(super) fn replied(&mut self, cluster: &mut Cluster, outcome: Outcome) {
         let Some(mut pull) = self.pull.take() else { return };
         let (here, there) = (cluster.config.node, pull.source);
         self.last = Some((there, cluster.now));

@@ -17,11 +17,7 @@ use crate::{Conflicts, DEFAULT_KEYSPACE, Keyspace, Members, Ring, Rules};
 const RECOVERY_EPOCHS: u64 = 1 << 20;
 
 /// The successor of the ring of `cluster`, if one is due. `age` is the age of the current ring.
-pub(super) fn next<R: Rules>(
-    cluster: &Cluster<R>,
-    members: &Members,
-    age: Duration,
-) -> Option<Ring> {
+pub(super) fn next(cluster: &Cluster, members: &Members, age: Duration) -> Option<Ring> {
     let (Cluster { layout, config, .. }, Members { holders, others }) = (cluster, members);
     let old = &layout.ring;
     let incarnation =

@@ -55,7 +55,7 @@ enum Phase {
 }
 
 /// The reason why this node's clock cannot order writes, if there is one.
-fn clock_trouble<R: Rules>(cluster: &Cluster<R>) -> Option<String> {
+fn clock_trouble(cluster: &Cluster) -> Option<String> {
     let me = cluster.config.node;
     let why = match cluster.wall_us() {
         Some(_) => cluster.skew(me)?,
@@ -65,8 +65,8 @@ fn clock_trouble<R: Rules>(cluster: &Cluster<R>) -> Option<String> {
 }
 
 /// The content that a put stores. The deadline is fixed here, so all copies have the same.
-pub(super) fn content<R: Rules>(
-    cluster: &Cluster<R>,
+pub(super) fn content(
+    cluster: &Cluster,
     keyspace: u8,
     value: Option<Bytes>,
     expiry: Expiry,
@@ -89,8 +89,8 @@ pub(super) fn content<R: Rules>(
 }
 
 impl Writing {
-    pub(super) fn new<R: Rules>(
-        cluster: &Cluster<R>,
+    pub(super) fn new(
+        cluster: &Cluster,
         address: Address,
         content: Content,
         context: Option<&str>,
@@ -119,7 +119,7 @@ impl Writing {
         Ok(Self { address, write, spare, phase: Phase::Peek, poll: Poll::default() })
     }
 
-    pub(super) fn recount<R: Rules>(&mut self, cluster: &mut Cluster<R>, caller: &mut Caller) {
+    pub(super) fn recount(&mut self, cluster: &mut Cluster, caller: &mut Caller) {
         self.poll = Poll::default();
         if !matches!(self.phase, Phase::Author { .. }) {
             caller.id = cluster.id();
@@ -127,23 +127,18 @@ impl Writing {
     }
 
     /// Treats `owner` as not asked yet, because it has refused a bundle with this write's row.
-    pub(super) fn forget_request<R: Rules>(&mut self, cluster: &Cluster<R>, owner: NodeId) {
+    pub(super) fn forget_request(&mut self, cluster: &Cluster, owner: NodeId) {
         self.poll.asked = self.poll.asked - cluster.layout.one(owner);
     }
 
-    pub(super) fn end<R: Rules>(
-        &mut self,
-        cluster: &mut Cluster<R>,
-        caller: &mut Caller,
-        error: Error,
-    ) {
+    pub(super) fn end(&mut self, cluster: &mut Cluster, caller: &mut Caller, error: Error) {
         self.phase = Phase::Over;
         caller.fail(cluster, error);
     }
 
-    pub(super) fn replied<R: Rules>(
+    pub(super) fn replied(
         &mut self,
-        cluster: &mut Cluster<R>,
+        cluster: &mut Cluster,
         caller: &mut Caller,
         from: NodeId,
         outcome: Outcome,
@@ -193,11 +188,7 @@ impl Writing {
     }
 
     /// Advances the write. Returns whether it still waits for replies.
-    pub(super) fn advance<R: Rules>(
-        &mut self,
-        cluster: &mut Cluster<R>,
-        caller: &mut Caller,
-    ) -> bool {
+    pub(super) fn advance(&mut self, cluster: &mut Cluster, caller: &mut Caller) -> bool {
         let up = if caller.is_overdue { Nodes::default() } else { cluster.up };
         self.poll.narrow(up);
         match self.phase {
@@ -223,7 +214,7 @@ impl Writing {
 
     /// The owners, and the nodes that count towards W. In a sloppy quorum, the latter include
     /// non-owners that stay in the ring to hand off a hint.
-    fn electorate<R: Rules>(&self, cluster: &Cluster<R>, caller: &Caller) -> (Owners, Owners) {
+    fn electorate(&self, cluster: &Cluster, caller: &Caller) -> (Owners, Owners) {
         let (owners, Owners { old, new }) =
             (cluster.layout.owners_of(&self.address), cluster.layout.everybody);
         let stand_ins =
@@ -233,7 +224,7 @@ impl Writing {
 
     /// Whether the write may miss a value that it is meant to replace. With last-writer-wins, its
     /// stamp already hides such values.
-    fn is_weak<R: Rules>(&self, cluster: &Cluster<R>, caller: &Caller) -> bool {
+    fn is_weak(&self, cluster: &Cluster, caller: &Caller) -> bool {
         let conflicts = cluster.layout.conflicts(caller.keyspace);
         let guarantee = caller.tuning.guarantee(cluster.layout.copies(caller.keyspace), conflicts);
         self.write.is_blind
@@ -242,13 +233,13 @@ impl Writing {
     }
 
     /// The nodes that may accept this write. A nearly full disk still takes deletions.
-    fn acceptors<R: Rules>(&self, cluster: &Cluster<R>) -> Nodes {
+    fn acceptors(&self, cluster: &Cluster) -> Nodes {
         if self.write.content.value().is_some() { cluster.writable } else { cluster.up }
     }
 
     /// Chooses one of `nodes`: this node if possible, which saves a round trip, otherwise by the
     /// key's hash. The write cannot do without the chosen node, so nodes that lag are avoided.
-    fn choose<R: Rules>(&self, cluster: &Cluster<R>, nodes: Nodes) -> Option<NodeId> {
+    fn choose(&self, cluster: &Cluster, nodes: Nodes) -> Option<NodeId> {
         if nodes.meets(cluster.me()) {
             return Some(cluster.config.node);
         }
@@ -257,11 +248,7 @@ impl Writing {
     }
 
     /// Phase 1. A write that cannot reach its quorum is refused here, before it has changed anything.
-    fn prepare<R: Rules>(
-        &mut self,
-        cluster: &mut Cluster<R>,
-        caller: &mut Caller,
-    ) -> Result<(), Error> {
+    fn prepare(&mut self, cluster: &mut Cluster, caller: &mut Caller) -> Result<(), Error> {
         let (owners, voters) = self.electorate(cluster, caller);
         let Caller { keyspace, tuning, .. } = *caller;
         let able = self.acceptors(cluster) - self.poll.failed;
@@ -276,7 +263,7 @@ impl Writing {
         let node = owner.or(self.choose(cluster, voters.old & able)).expect("W is 1 at least");
         // The author counts towards R, because its write replaces its own versions.
         let author = cluster.layout.one(node);
-        let lacks = |cluster: &Cluster<R>, nodes| {
+        let lacks = |cluster: &Cluster, nodes| {
             cluster.layout.shortfall(keyspace, tuning.r, owners, nodes | author)
         };
         let peeks = self.write.is_blind && cluster.config.rules.blind_write_reads_first();
@@ -333,7 +320,7 @@ impl Writing {
     }
 
     /// Phase 3.
-    fn spread<R: Rules>(&mut self, cluster: &mut Cluster<R>, caller: &mut Caller, up: Nodes) {
+    fn spread(&mut self, cluster: &mut Cluster, caller: &mut Caller, up: Nodes) {
         let Phase::Spread(row) = &self.phase else {
             unreachable!("only the spread phase has a row")
         };
@@ -341,7 +328,7 @@ impl Writing {
             (self.electorate(cluster, caller), up & self.acceptors(cluster));
         let (keyspace, level) = (caller.keyspace, caller.tuning.w);
         let lacks =
-            |cluster: &Cluster<R>, nodes| cluster.layout.shortfall(keyspace, level, voters, nodes);
+            |cluster: &Cluster, nodes| cluster.layout.shortfall(keyspace, level, voters, nodes);
         let hint = |_| Job::Hint(self.address.clone(), row.clone());
         self.poll.ask_with(cluster, owners.all() & able, |cluster, owner| {
             cluster.spread(owner, caller.id, (self.address.clone(), row.clone()));

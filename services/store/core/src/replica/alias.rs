@@ -18,7 +18,7 @@ const COUNT: usize = 4;
 /// The stored horizon of an alias whose run is not known to have ended.
 const IN_USE: u64 = u64::MAX;
 
-impl<D: Disk, R: Rules> Replica<D, R> {
+impl<D: Disk> Replica<D> {
     /// The alias of this run, which is taken at the first call that finds one free.
     pub(super) fn alias(&mut self) -> Result<Option<DiskIncarnation>, Fault> {
         if !self.config.rules.restart_changes_alias() {

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use super::disk::{DUE, GRAVES, META, address, save};
 use super::{Disk, Fault, Replica};
-use crate::{Address, Rules};
+use crate::Address;
 
 /// The table of the rows that were deleted in a round.
 pub(super) fn graves(round: u64) -> Vec<u8> {
@@ -14,7 +14,7 @@ pub(super) fn graves(round: u64) -> Vec<u8> {
 /// When stale rows are removed, so many bytes count as one more row of a page.
 const ROW_BYTES: usize = 4 << 10;
 
-impl<D: Disk, R: Rules> Replica<D, R> {
+impl<D: Disk> Replica<D> {
     /// Does one page of the most urgent background work. Returns false if there is none.
     pub(super) fn chore(&mut self, agreed_ms: Option<u64>) -> Result<bool, Fault> {
         // A node that was taken out of the ring keeps its data until it is added again, because the

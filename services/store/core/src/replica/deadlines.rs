@@ -40,7 +40,7 @@ impl Position {
     }
 }
 
-impl<D: Disk, R: Rules> Replica<D, R> {
+impl<D: Disk> Replica<D> {
     /// Raises the disk's format before the first row or hint that older programs cannot read.
     pub(super) fn raise_format_for(&mut self, row: &Row) -> Result<(), Fault> {
         if self.unexpired.is_none() && row.uses_expiry() {

@@ -12,7 +12,7 @@ use super::disk::{HINTS, PAGE_BYTES, load, page};
 use super::{Disk, Fault, Replica};
 use crate::config::MAX_HINT_BYTES;
 use crate::row::Dot;
-use crate::{Address, DiskIncarnation, Outcome, Refusal, Row, Rules, Write};
+use crate::{Address, DiskIncarnation, Outcome, Refusal, Row, Write};
 
 /// A row that waits to be handed off.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -30,7 +30,7 @@ impl Hint {
     }
 }
 
-impl<D: Disk, R: Rules> Replica<D, R> {
+impl<D: Disk> Replica<D> {
     pub(super) fn has_room_for_hints(&self) -> bool {
         self.holdings.hints < self.config.max_hints
             && self.hint_bytes < MAX_HINT_BYTES.min(self.space.room_bytes / 4)

@@ -7,12 +7,12 @@ use synod_gossip::tree::{Comparison, Digest, Place, Span};
 use super::disk::{META, ROWS, page, save};
 use super::{Disk, Fault, Replica};
 use crate::row::Dot;
-use crate::{Address, DiskIncarnation, Job, Outcome, Range, Refusal, Row, Rules, Write};
+use crate::{Address, DiskIncarnation, Job, Outcome, Range, Refusal, Row, Write};
 
 /// Number of dots reserved by one write of the metadata.
 const NUMBERS_AT_ONCE: u64 = 1 << 20;
 
-impl<D: Disk, R: Rules> Replica<D, R> {
+impl<D: Disk> Replica<D> {
     /// The reason to refuse a job of the current epoch, if any.
     pub(super) fn objection(&self, job: &Job, is_disk_low: bool) -> Option<Refusal> {
         let me = self.me();

@@ -6,9 +6,9 @@
 use alloc::collections::BTreeMap;
 
 use super::{Disk, Fault, Meta, Replica};
-use crate::{Address, Ring, Rules};
+use crate::{Address, Ring};
 
-impl<D: Disk, R: Rules> Replica<D, R> {
+impl<D: Disk> Replica<D> {
     /// Saves the rows that adopting the ring `new` would discard because of a recovery. Returns
     /// whether the ring may be adopted now.
     pub(super) fn rejoin(&mut self, new: &Ring) -> Result<bool, Fault> {

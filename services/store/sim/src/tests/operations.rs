@@ -12,7 +12,7 @@ fn put_large(key: u32) -> Call {
     call(Operation::Put { key: key.to_string().into(), value, context: None }, 2)
 }
 
-fn without_repair() -> Config<Without> {
+fn without_repair() -> Config {
     Config { repair_ms: 1 << 30, round_ms: 1 << 30, ..config() }
 }
 

@@ -34,7 +34,7 @@ enum Stage {
 }
 
 impl Backup {
-    pub(crate) fn new<R: Rules>(cx: &mut Cx<'_, R>, ledger: Ledger, primary: NodeId) -> Self {
+    pub(crate) fn new(cx: &mut Cx<'_>, ledger: Ledger, primary: NodeId) -> Self {
         cx.send(primary, Message::Join(ledger.position));
         let (received, primary) = (ledger.position.entries, Peer::new(primary));
         Self { ledger, primary, received, owes_ack: false, stage: Stage::CatchingUp }
@@ -46,12 +46,7 @@ impl Backup {
         self.ledger.status(standing, self.primary.is_claiming())
     }
 
-    pub(crate) fn step<R: Rules>(
-        &mut self,
-        core: &mut Core<R>,
-        cx: &mut Cx<'_, R>,
-        input: Input<Vm<R>>,
-    ) -> Next {
+    pub(crate) fn step(&mut self, core: &mut Core, cx: &mut Cx<'_>, input: Input<Vm>) -> Next {
         match (self.stage, input) {
             (_, Input::Request { request: Request::Ran(progress), .. }) => {
                 self.ledger.record(progress);
@@ -111,12 +106,7 @@ impl Backup {
         }
     }
 
-    fn on_message<R: Rules>(
-        &mut self,
-        core: &mut Core<R>,
-        cx: &mut Cx<'_, R>,
-        message: Message,
-    ) -> Next {
+    fn on_message(&mut self, core: &mut Core, cx: &mut Cx<'_>, message: Message) -> Next {
         self.primary.on_received(&message);
         match message {
             Message::Log { first, .. } if first != self.received => {
@@ -133,7 +123,7 @@ impl Backup {
         Next::Stay
     }
 
-    fn receive<R: Rules>(&mut self, cx: &mut Cx<'_, R>, entries: Vec<Entry>, epoch: Option<u64>) {
+    fn receive(&mut self, cx: &mut Cx<'_>, entries: Vec<Entry>, epoch: Option<u64>) {
         if let (Stage::CatchingUp, Some(epoch)) = (self.stage, epoch) {
             (self.stage, self.owes_ack) = (Stage::Protecting(epoch), true);
             notify(cx, Notice::Protects);
@@ -145,12 +135,7 @@ impl Backup {
         }
     }
 
-    fn suspect<R: Rules>(
-        &mut self,
-        core: &mut Core<R>,
-        cx: &mut Cx<'_, R>,
-        why: Suspicion,
-    ) -> Next {
+    fn suspect(&mut self, core: &mut Core, cx: &mut Cx<'_>, why: Suspicion) -> Next {
         let Stage::Protecting(epoch) = self.stage else {
             return Next::Halt(format!("it lost the primary before it had caught up: {why}"));
         };

@@ -11,7 +11,7 @@ use super::peer::Peer;
 use super::{Ledger, size_bytes};
 use crate::config::TICKS_PER_TIMEOUT;
 use crate::node::{Core, Cx};
-use crate::{Config, Entry, Message, Position, Rules, Task};
+use crate::{Config, Entry, Message, Position, Task};
 
 /// Ticks between checks of whether a new backup gains on the primary.
 const GAIN_CHECK_TICKS: u32 = 4 * TICKS_PER_TIMEOUT;
@@ -73,10 +73,10 @@ impl Follower {
 
     /// Sends those of the entries that the backup needs next. If a catching-up backup has no room,
     /// it gets them later from the stored log. For a protecting backup, the guest waits instead.
-    pub(super) fn offer<R: Rules>(
+    pub(super) fn offer(
         &mut self,
-        core: &Core<R>,
-        cx: &mut Cx<'_, R>,
+        core: &Core,
+        cx: &mut Cx<'_>,
         ledger: &Ledger,
         first: u64,
         mut entries: Vec<Entry>,
@@ -96,7 +96,7 @@ impl Follower {
         self.send(cx, ledger, entries);
     }
 
-    fn send<R: Rules>(&mut self, cx: &mut Cx<'_, R>, ledger: &Ledger, entries: Vec<Entry>) {
+    fn send(&mut self, cx: &mut Cx<'_>, ledger: &Ledger, entries: Vec<Entry>) {
         let (first, delivered) = (self.sent, ledger.outputs.acknowledged);
         self.sent += entries.len() as u64;
         cx.send(self.peer.id, Message::Log { first, entries, delivered, epoch: self.epoch });
@@ -115,10 +115,10 @@ impl Follower {
 
     /// Feeds a new backup from the stored log, and turns on the output rule once it is close
     /// behind.
-    pub(super) fn catch_up<R: Rules>(
+    pub(super) fn catch_up(
         &mut self,
-        core: &mut Core<R>,
-        cx: &mut Cx<'_, R>,
+        core: &mut Core,
+        cx: &mut Cx<'_>,
         ledger: &Ledger,
         epoch: u64,
     ) {
@@ -140,7 +140,7 @@ impl Follower {
     }
 
     /// Sends the skipped outputs that no relay has confirmed. There may be no relay to wait for.
-    fn send_backlog<R: Rules>(&self, cx: &mut Cx<'_, R>, ledger: &Ledger) {
+    fn send_backlog(&self, cx: &mut Cx<'_>, ledger: &Ledger) {
         let first = ledger.outputs.first();
         if first < self.skipped_outputs {
             let skipped = ledger.outputs.items.range(..(self.skipped_outputs - first) as usize);
@@ -148,7 +148,7 @@ impl Follower {
         }
     }
 
-    pub(super) fn tick<R: Rules>(&mut self, cx: &mut Cx<'_, R>, ledger: &Ledger) {
+    pub(super) fn tick(&mut self, cx: &mut Cx<'_>, ledger: &Ledger) {
         self.send(cx, ledger, Vec::new());
         self.ticks = self.ticks.wrapping_add(1);
         if self.ticks.is_multiple_of(GAIN_CHECK_TICKS) {

@@ -53,11 +53,7 @@ impl Peer {
         }
     }
 
-    pub(super) fn tick<R: Rules>(
-        &mut self,
-        core: &mut Core<R>,
-        cx: &mut Cx<'_, R>,
-    ) -> Option<Suspicion> {
+    pub(super) fn tick(&mut self, core: &mut Core, cx: &mut Cx<'_>) -> Option<Suspicion> {
         cx.send(self.id, Message::Heartbeat);
         self.start_claim(core, cx);
         self.silent_ticks += 1;
@@ -83,13 +79,7 @@ impl Peer {
 
     /// Claims the epoch after this one. A claim cannot be withdrawn: a request that timed out may
     /// still take effect.
-    pub(super) fn claim<R: Rules>(
-        &mut self,
-        core: &mut Core<R>,
-        cx: &mut Cx<'_, R>,
-        epoch: u64,
-        why: Suspicion,
-    ) {
+    pub(super) fn claim(&mut self, core: &mut Core, cx: &mut Cx<'_>, epoch: u64, why: Suspicion) {
         if self.claim.is_none() {
             notify(cx, Notice::Suspects(self.id, why));
             self.claim = Some(Claim {
@@ -102,7 +92,7 @@ impl Peer {
         }
     }
 
-    fn start_claim<R: Rules>(&mut self, core: &mut Core<R>, cx: &mut Cx<'_, R>) {
+    fn start_claim(&mut self, core: &mut Core, cx: &mut Cx<'_>) {
         if let Some(claim) = self.claim.as_mut().filter(|claim| !claim.is_in_flight) {
             // A pulled cable makes both replicas claim, if the arbiter is on another network. The one
             // that cannot serve the address must lose. It still claims later, since its peer may be dead.
@@ -118,10 +108,10 @@ impl Peer {
     }
 
     /// Whether this node has won; `None` if the arbiter must be asked again.
-    pub(super) fn answered<R: Rules>(
+    pub(super) fn answered(
         &mut self,
-        core: &Core<R>,
-        cx: &mut Cx<'_, R>,
+        core: &Core,
+        cx: &mut Cx<'_>,
         answer: Result<NodeId, String>,
     ) -> Option<bool> {
         let claim = self.claim.as_mut().expect("only a claim is answered");

@@ -52,8 +52,8 @@ pub(crate) struct Primary {
 }
 
 impl Primary {
-    pub(crate) fn new<R: Rules>(
-        cx: &mut Cx<'_, R>,
+    pub(crate) fn new(
+        cx: &mut Cx<'_>,
         ledger: Ledger,
         epoch: u64,
         awaits_first_backup: bool,
@@ -86,12 +86,7 @@ impl Primary {
         self.ledger.status(standing, peer.is_some_and(Peer::is_claiming))
     }
 
-    pub(crate) fn step<R: Rules>(
-        &mut self,
-        core: &mut Core<R>,
-        cx: &mut Cx<'_, R>,
-        input: Input<Vm<R>>,
-    ) -> Next {
+    pub(crate) fn step(&mut self, core: &mut Core, cx: &mut Cx<'_>, input: Input<Vm>) -> Next {
         let backup = self.follower.as_ref().map(|follower| follower.peer.id);
         match input {
             Input::Message { from, message } => return self.on_message(core, cx, from, message),
@@ -143,13 +138,7 @@ impl Primary {
         Next::Stay
     }
 
-    fn on_message<R: Rules>(
-        &mut self,
-        core: &Core<R>,
-        cx: &mut Cx<'_, R>,
-        from: NodeId,
-        message: Message,
-    ) -> Next {
+    fn on_message(&mut self, core: &Core, cx: &mut Cx<'_>, from: NodeId, message: Message) -> Next {
         let mut follower = self.follower.as_mut().filter(|follower| follower.peer.id == from);
         if let Some(follower) = &mut follower {
             follower.peer.on_received(&message);
@@ -185,7 +174,7 @@ impl Primary {
 
     /// Asks a spare to become the backup. Repeating this is safe: only a spare obeys, and a primary
     /// accepts one backup.
-    fn recruit<R: Rules>(&mut self, core: &Core<R>, cx: &mut Cx<'_, R>) {
+    fn recruit(&mut self, core: &Core, cx: &mut Cx<'_>) {
         if !core.config.replicated || core.log_stop.is_some() || self.follower.is_some() {
             return;
         }
@@ -205,7 +194,7 @@ impl Primary {
 
     /// Releases outputs under the output rule. Replay is deterministic, so an output needs no entry
     /// of its own: a replica with the entries before it produces it too.
-    fn release<R: Rules>(&mut self, core: &Core<R>, cx: &mut Cx<'_, R>) {
+    fn release(&mut self, core: &Core, cx: &mut Cx<'_>) {
         let backup = self.follower.as_ref().filter(|follower| follower.epoch.is_some());
         let backup = backup.filter(|_| core.rules.output_waits_for_the_backup());
         let safe = backup.map_or(u64::MAX, |backup| backup.received);
@@ -223,7 +212,7 @@ impl Primary {
     }
 
     /// Pauses the guest while the backup is too far behind.
-    fn pace<R: Rules>(&mut self, core: &Core<R>, cx: &mut Cx<'_, R>) {
+    fn pace(&mut self, core: &Core, cx: &mut Cx<'_>) {
         let (follower, now) = (self.follower.as_ref(), cx.now());
         if self.awaits_first_backup {
             if follower.is_some_and(|follower| follower.protects) {
@@ -245,7 +234,7 @@ impl Primary {
         cx.emit(Event::Order(Order::Pause(must_wait)));
     }
 
-    fn tick<R: Rules>(&mut self, core: &mut Core<R>, cx: &mut Cx<'_, R>) {
+    fn tick(&mut self, core: &mut Core, cx: &mut Cx<'_>) {
         self.measure(cx.now());
         // Without this, the relay would keep the inputs of a guest that never answers.
         self.session.send(cx, &self.ledger, self.epoch, self.released, true);
@@ -285,7 +274,7 @@ impl Primary {
         }
     }
 
-    fn suspect<R: Rules>(&mut self, core: &mut Core<R>, cx: &mut Cx<'_, R>, why: Suspicion) {
+    fn suspect(&mut self, core: &mut Core, cx: &mut Cx<'_>, why: Suspicion) {
         let Some(follower) = &mut self.follower else { return };
         if let Some(epoch) = follower.epoch {
             return follower.peer.claim(core, cx, epoch, why);

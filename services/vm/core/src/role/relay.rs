@@ -10,7 +10,7 @@ use synod_engine::{Input, LinkState, NodeId};
 use super::{Next, Unacknowledged};
 use crate::config::TICKS_PER_TIMEOUT;
 use crate::node::{Core, Cx};
-use crate::{Event, Inbound, Message, Outbound, Request, Rules, Standing, StreamId, Vm};
+use crate::{Event, Inbound, Message, Outbound, Request, Standing, StreamId, Vm};
 
 /// Consecutive ticks with a responsive backup and an unresponsive primary before a handover. The
 /// links of a relay that was cut off return at different times, and that must not move the guest.
@@ -53,12 +53,7 @@ impl Default for Relay {
 }
 
 impl Relay {
-    pub(crate) fn step<R: Rules>(
-        &mut self,
-        core: &Core<R>,
-        cx: &mut Cx<'_, R>,
-        input: Input<Vm<R>>,
-    ) -> Next {
+    pub(crate) fn step(&mut self, core: &Core, cx: &mut Cx<'_>, input: Input<Vm>) -> Next {
         match input {
             Input::Request { request: Request::Input(input), .. } => self.inputs.push(input),
             Input::Request { request: Request::Move, .. } => {
@@ -80,7 +75,7 @@ impl Relay {
     }
 
     /// Sends a batch of inputs. Returns false if there is no primary.
-    fn send<R: Rules>(&mut self, cx: &mut Cx<'_, R>) -> bool {
+    fn send(&mut self, cx: &mut Cx<'_>) -> bool {
         let Some(primary) = self.primary() else { return false };
         let (first, inputs) =
             self.inputs.batch(&mut self.sent_inputs, self.inputs.end, Inbound::size_bytes);
@@ -89,13 +84,7 @@ impl Relay {
         true
     }
 
-    fn on_message<R: Rules>(
-        &mut self,
-        core: &Core<R>,
-        cx: &mut Cx<'_, R>,
-        from: NodeId,
-        message: Message,
-    ) -> Next {
+    fn on_message(&mut self, core: &Core, cx: &mut Cx<'_>, from: NodeId, message: Message) -> Next {
         match message {
             Message::Notice(notice) => cx.emit(Event::Notice(from, notice)),
             Message::Status(status) => match status.standing {
@@ -119,7 +108,7 @@ impl Relay {
         Next::Stay
     }
 
-    fn follow<R: Rules>(&mut self, cx: &mut Cx<'_, R>, epoch: u64, primary: NodeId) {
+    fn follow(&mut self, cx: &mut Cx<'_>, epoch: u64, primary: NodeId) {
         if self.primary.is_none_or(|(known, _)| known < epoch) {
             let is_new = self.primary() != Some(primary);
             self.primary = Some((epoch, primary));
@@ -131,13 +120,7 @@ impl Relay {
     }
 
     /// Passes on the outputs that are new. After a gap the primary sends them all again.
-    fn deliver<R: Rules>(
-        &mut self,
-        core: &Core<R>,
-        cx: &mut Cx<'_, R>,
-        first: u64,
-        outputs: Vec<Outbound>,
-    ) {
+    fn deliver(&mut self, core: &Core, cx: &mut Cx<'_>, first: u64, outputs: Vec<Outbound>) {
         let Some(delivered) = self.delivered.as_mut().filter(|next| first <= **next) else {
             return;
         };
@@ -158,7 +141,7 @@ impl Relay {
     }
 
     /// Appoints the first primary. Only the first relay does so, and it never asks a second spare.
-    fn appoint<R: Rules>(&mut self, core: &Core<R>, cx: &mut Cx<'_, R>) {
+    fn appoint(&mut self, core: &Core, cx: &mut Cx<'_>) {
         if core.id == Vm::RELAY && self.primary.is_none() {
             self.appointed = self.appointed.or(core.members.with(Standing::Spare).next());
             if let Some(spare) = self.appointed {
@@ -167,7 +150,7 @@ impl Relay {
         }
     }
 
-    fn tick<R: Rules>(&mut self, core: &Core<R>, cx: &mut Cx<'_, R>) {
+    fn tick(&mut self, core: &Core, cx: &mut Cx<'_>) {
         self.send(cx);
         let has_primary = self.primary().and_then(|id| core.members.standing(id)).is_some();
         let backup = core.members.with(Standing::Backup).last();

@@ -41,18 +41,13 @@ impl Session {
         }
     }
 
-    pub(super) fn deliver<R: Rules>(&mut self, cx: &mut Cx<'_, R>, inputs: Vec<Inbound>) {
+    pub(super) fn deliver(&mut self, cx: &mut Cx<'_>, inputs: Vec<Inbound>) {
         self.inputs += inputs.len() as u64;
         cx.emit(Event::Order(Order::Deliver(inputs)));
     }
 
     /// Switches to `relay` if it is newer. Returns whether it is the current relay.
-    pub(super) fn admit<R: Rules>(
-        &mut self,
-        core: &Core<R>,
-        cx: &mut Cx<'_, R>,
-        relay: NodeId,
-    ) -> bool {
+    pub(super) fn admit(&mut self, core: &Core, cx: &mut Cx<'_>, relay: NodeId) -> bool {
         if relay < self.relay && core.rules.replaced_relay_is_refused() {
             cx.send(relay, Message::Replaced);
             return false;
@@ -67,12 +62,7 @@ impl Session {
     }
 
     /// Hands the guest the inputs that are new to it. After a gap the relay sends them all again.
-    pub(super) fn receive<R: Rules>(
-        &mut self,
-        cx: &mut Cx<'_, R>,
-        first: u64,
-        mut inputs: Vec<Inbound>,
-    ) {
+    pub(super) fn receive(&mut self, cx: &mut Cx<'_>, first: u64, mut inputs: Vec<Inbound>) {
         let end = first + inputs.len() as u64;
         if (first..end).contains(&self.relayed) {
             inputs.drain(..(self.relayed - first) as usize);
@@ -90,9 +80,9 @@ impl Session {
 
     /// Sends one batch of released outputs. An empty batch is sent only as a heartbeat. Returns
     /// whether the batch had outputs.
-    pub(super) fn send<R: Rules>(
+    pub(super) fn send(
         &mut self,
-        cx: &mut Cx<'_, R>,
+        cx: &mut Cx<'_>,
         ledger: &Ledger,
         epoch: u64,
         released: Position,
@@ -112,7 +102,7 @@ impl Session {
         has_outputs
     }
 
-    pub(super) fn tick<R: Rules>(&mut self, core: &Core<R>, cx: &mut Cx<'_, R>) {
+    pub(super) fn tick(&mut self, core: &Core, cx: &mut Cx<'_>) {
         self.silent_ticks = self.silent_ticks.saturating_add(1);
         if self.silent_ticks == HANG_UP_TICKS {
             self.deliver(cx, vec![Inbound::RelayLost]);
@@ -120,7 +110,7 @@ impl Session {
         self.update_attendance(core, cx);
     }
 
-    fn update_attendance<R: Rules>(&mut self, core: &Core<R>, cx: &mut Cx<'_, R>) {
+    fn update_attendance(&mut self, core: &Core, cx: &mut Cx<'_>) {
         let is_unattended = self.silent_ticks > TICKS_PER_TIMEOUT;
         if core.config.has_own_address
             && self.is_unattended.replace(is_unattended) != Some(is_unattended)

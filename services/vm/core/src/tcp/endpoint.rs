@@ -6,6 +6,8 @@ use core::mem;
 use core::net::Ipv4Addr;
 use core::time::Duration;
 
+use synod_engine::Without;
+
 use super::connection::{Connection, Cx, End};
 use super::flags::{ACK, FIN, RST, SYN};
 use super::frame::announcement;
@@ -91,10 +93,10 @@ pub struct Endpoint {
 
 impl Endpoint {
     /// Creates the endpoint of a replica that has gone live. See [`Input::Start`] for `is_takeover`.
-    pub fn new(config: Config, rules: &impl Rules, is_takeover: bool) -> Self {
+    pub fn new(config: Config, is_takeover: bool) -> Self {
         Self {
             config,
-            waits_for_the_backup: rules.acknowledgement_waits_for_the_backup(),
+            waits_for_the_backup: true,
             has_started: false,
             handshakes: 0,
             connections: BTreeMap::new(),
@@ -109,6 +111,11 @@ impl Endpoint {
             fenced_resets: Vec::new(),
             has_fenced: false,
         }
+    }
+
+    /// Disables rules, for simulations and tests.
+    pub fn with_rules(self, rules: Without) -> Self {
+        Self { waits_for_the_backup: rules.acknowledgement_waits_for_the_backup(), ..self }
     }
 
     /// Announces the address, and continues the connections in the journal.

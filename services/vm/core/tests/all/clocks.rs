@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use synod_engine::Sound;
 use synod_vm_core::{Buffer, Need, Order, Served, Setup, Time, World};
 
 const SECOND: u64 = 1_000_000_000;
@@ -11,12 +10,12 @@ const NOW: u64 = 1_800_000_000;
 /// A replica whose guest only reads its clocks.
 struct Replica {
     world: World,
-    buffer: Buffer<Sound>,
+    buffer: Buffer,
 }
 
 impl Replica {
     fn new(order: Order) -> Self {
-        let mut buffer = Buffer::new(Sound);
+        let mut buffer = Buffer::default();
         buffer.order(order);
         Self { world: World::new(&Setup::default()), buffer }
     }

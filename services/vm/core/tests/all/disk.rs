@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use synod_codec::{decode, encode};
-use synod_engine::{NodeId, Random, Sound};
+use synod_engine::{NodeId, Random};
 use synod_vm_core::{
     Buffer, Change, Dialect, Errno, Folder, Function, Inbound, Item, Order, Outbound, Piece,
     Served, Setup, Step, StreamId, Time, Update, World, WriterReply,
@@ -28,7 +28,7 @@ enum Writer {
 /// A live guest with the files "large" and "d/small", and a model of its host.
 struct Machine {
     world: World,
-    buffer: Buffer<Sound>,
+    buffer: Buffer,
     memory: Vec<u8>,
     now_ns: u64,
     writer: Writer,
@@ -66,7 +66,7 @@ impl Machine {
         ]);
         let items = host.iter().map(|(path, item)| (path.clone(), (item.clone(), 5))).collect();
         let folders = vec![Folder { name: "/".into(), items, ..Folder::default() }];
-        let mut buffer = Buffer::new(Sound);
+        let mut buffer = Buffer::default();
         buffer.order(Order::GoLive);
         Self {
             world: World::new(&Setup { folders, disk_bytes: 16 << 20, ..Setup::default() }),

@@ -1,6 +1,6 @@
 //! Failure detection by a backup.
 
-use synod_engine::{Context, Effect, Engine, Input, Instant, NodeId, Random, Sound, TaskId};
+use synod_engine::{Context, Effect, Engine, Input, Instant, NodeId, Random, TaskId, Without};
 use synod_vm_core::{Config, Done, Message, Position, Task, Vm};
 
 #[test]
@@ -9,7 +9,7 @@ fn a_silent_logging_channel_is_tolerated_for_four_timeouts_while_heartbeats_arri
     let from_primary = |message| Input::Message { from: primary, message };
     for (receives_heartbeats, ticks) in [(false, 6), (true, 21)] {
         let (mut backup, mut random) =
-            (Vm::new((NodeId(2), Config::default(), Sound)), Random::new(0));
+            (Vm::new((NodeId(2), Config::default(), Without::default())), Random::new(0));
         let mut claims = |input| {
             let mut effects = Vec::new();
             backup.step(&mut Context::new(Instant::START, &mut random, &mut effects), input);

@@ -1,6 +1,5 @@
 //! The guest's streams while its relay is absent.
 
-use synod_engine::Sound;
 use synod_vm_core::{
     Buffer, Dialect, Errno, Function, Inbound, Need, Order, Outbound, Setup, Step, StreamId, Time,
     WINDOW_BYTES, World,
@@ -8,7 +7,7 @@ use synod_vm_core::{
 
 /// Has the world consume one entry with these inputs, and returns the outputs since the last call.
 fn consume(world: &mut World, inputs: Vec<Inbound>) -> Vec<Outbound> {
-    let mut buffer = Buffer::new(Sound);
+    let mut buffer = Buffer::default();
     buffer.order(Order::GoLive);
     buffer.order(Order::Deliver(inputs));
     buffer.serve(world, Need::Now, Time::default(), |_| ()).unwrap();

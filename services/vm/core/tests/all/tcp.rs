@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::mem;
 
 use bytes::Bytes;
-use synod_engine::Sound;
 use synod_vm_core::tcp::flags::{ACK, FIN, RST, SYN};
 use synod_vm_core::tcp::{
     Broken, Config, Endpoint, Frame, Header, Host, Input, MAX_CONNECTIONS, Socket, Station,
@@ -89,7 +88,7 @@ impl Primary {
     fn start(world: World, is_takeover: bool) -> Self {
         let config =
             Config { ip: GUEST.ip.into(), reachable_prefix: 24, ports: vec![80], mss: 1460 };
-        let endpoint = Endpoint::new(config, &Sound, is_takeover);
+        let endpoint = Endpoint::new(config, is_takeover);
         let mut primary =
             Self { endpoint, machine: Machine::default(), world, unstable: Vec::new(), stable: 0 };
         primary.flush();

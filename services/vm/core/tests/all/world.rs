@@ -1,6 +1,6 @@
 //! WASI, call by call. Files are tried by a program in C, among the tests of the commands.
 
-use synod_engine::{Random, Sound};
+use synod_engine::Random;
 use synod_vm_core::{
     Buffer, Dialect, Divergence, Entry, Errno, Folder, Function, Inbound, Item, Need, Order,
     Outbound, Served, Setup, Step, StreamId, Time, WINDOW_BYTES, World,
@@ -13,7 +13,7 @@ fn word(bytes: &[u8], at: u64) -> u64 {
 /// A live guest with the file "f" in the folder at descriptor 3, and a listener at 4.
 struct Live {
     world: World,
-    buffer: Buffer<Sound>,
+    buffer: Buffer,
     memory: Vec<u8>,
     dialect: Dialect,
     now_ns: u64,
@@ -31,7 +31,7 @@ fn setup() -> Setup {
 
 impl Live {
     fn new(dialect: Dialect, memory_bytes: usize) -> Self {
-        let mut buffer = Buffer::new(Sound);
+        let mut buffer = Buffer::default();
         buffer.order(Order::GoLive);
         Self {
             world: World::new(&setup()),

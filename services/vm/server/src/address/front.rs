@@ -10,7 +10,6 @@ use bytes::Bytes;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::thread::{CapabilitySet, capabilities};
 use socket2::Socket;
-use synod_engine::Sound;
 use synod_vm_core::tcp::{self, Broken, Endpoint};
 use synod_vm_core::{Event, Inbound, InterfaceFault, StreamId};
 use tokio::io::Interest;
@@ -138,7 +137,7 @@ impl Front {
     /// Begins to serve, now or as soon as the interface works. See [`tcp::Input::Start`] for
     /// `is_takeover`.
     pub(crate) fn go_live(&mut self, is_takeover: bool) {
-        self.endpoint = Some(Endpoint::new(self.config.clone(), &Sound, is_takeover));
+        self.endpoint = Some(Endpoint::new(self.config.clone(), is_takeover));
         // The periodic check reports a fault, and tries again.
         self.check_interface().ok();
     }

@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use synod_engine::{Engine, Sound};
+use synod_engine::{Engine, Without};
 use synod_io::driver::Driver;
 use synod_io::random;
 use synod_tls::address::resolvable;
@@ -319,7 +319,8 @@ impl Relay {
         home.reserve_space();
         let first = first_connection(id, welcome.stored_epoch(0));
         let (clients, accepted) = Clients::new(first, sockets.clients, input.clone());
-        let mut driver = Driver::start(Vm::new((id, welcome.config, Sound)), random::u64());
+        let mut driver =
+            Driver::start(Vm::new((id, welcome.config, Without::default())), random::u64());
         driver.request(Request::Relay);
         // A program in the foreground of one host ends with its command, as any other does.
         let gives_up_state =

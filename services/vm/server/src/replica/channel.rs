@@ -9,7 +9,6 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use synod_engine::Sound;
 use synod_io::{clock, random};
 use synod_vm_core::{Buffer, Need, Order, Position, Progress, Served, Time, World};
 use tokio::sync::{Notify, oneshot};
@@ -31,7 +30,7 @@ pub(super) struct Channel {
 
 #[derive(Default)]
 struct State {
-    buffer: Buffer<Sound>,
+    buffer: Buffer,
     guest: Activity,
     /// Whether the replica's thread will poll again without being woken.
     is_watched: bool,

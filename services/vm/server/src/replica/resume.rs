@@ -8,7 +8,6 @@ use std::collections::VecDeque;
 use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
-use synod_engine::Sound;
 use synod_vm_core::{Buffer, Entry, Inbound, Need, Order, Position, Rewind, Vm, World};
 
 use super::channel::Channel;
@@ -130,7 +129,7 @@ impl Replay {
 
     /// Logs the switch to the new relay, which breaks the guest's old connections.
     fn attach(&mut self, world: &mut World, channel: &Channel) -> Result<()> {
-        let mut buffer = Buffer::new(Sound);
+        let mut buffer = Buffer::default();
         buffer.order(Order::GoLive);
         buffer.order(Order::Deliver(vec![Inbound::Restarted, Inbound::Attached(Vm::RELAY)]));
         buffer.serve(world, Need::Now, channel.time(), |_| ())?;

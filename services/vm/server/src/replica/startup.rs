@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_engine::{Engine, NodeId, Sound};
+use synod_engine::{Engine, NodeId, Without};
 use synod_io::driver::Driver;
 use synod_vm_core::{ArbiterFault, Vm};
 use tokio::net::{TcpListener, UdpSocket};
@@ -101,7 +101,8 @@ pub async fn serve(ticket: &Ticket, place: Place, interface: Option<&str>) -> Re
         Place::Joined(log) => (log, None),
         Place::Local(command) => (local::log_path(&home, id), Some(Local::new(command))),
     };
-    let driver = Driver::start(Vm::new((id, welcome.config, Sound)), synod_io::random::u64());
+    let driver =
+        Driver::start(Vm::new((id, welcome.config, Without::default())), synod_io::random::u64());
     let (task_events, finished) = mpsc::channel(16);
     let context = Arc::new(Context {
         key,

@@ -16,7 +16,7 @@ use super::echo::Echo;
 use super::lan::{self, Lan};
 use super::model::Tcp;
 
-type Context<'a> = synod_sim::AppContext<'a, Vm<Without>, Replica>;
+type Context<'a> = synod_sim::AppContext<'a, Vm, Replica>;
 
 /// The tags of a replica's alarms.
 const RUN_GUEST: u64 = 0;
@@ -41,7 +41,7 @@ pub(super) struct Shared {
 
 pub(super) struct Replica {
     shared: Rc<RefCell<Shared>>,
-    buffer: Buffer<Without>,
+    buffer: Buffer,
     log: BTreeMap<u64, Entry>,
     is_runnable: bool,
     was_backup: bool,
@@ -176,7 +176,7 @@ impl Replica {
     }
 }
 
-impl App<Vm<Without>> for Replica {
+impl App<Vm> for Replica {
     type Config = Rc<RefCell<Shared>>;
     type Call = ();
     type Answer = ();
@@ -187,7 +187,7 @@ impl App<Vm<Without>> for Replica {
         }
         Self {
             shared: shared.clone(),
-            buffer: Buffer::new(shared.borrow().rules),
+            buffer: Buffer::with_rules(shared.borrow().rules),
             log: BTreeMap::new(),
             is_runnable: false,
             was_backup: false,
@@ -201,7 +201,8 @@ impl App<Vm<Without>> for Replica {
             Event::Order(order) => {
                 if matches!(order, Order::GoLive) {
                     let rules = self.shared.borrow().rules;
-                    self.endpoint = Some(Endpoint::new(lan::config(), &rules, self.was_backup));
+                    self.endpoint =
+                        Some(Endpoint::new(lan::config(), self.was_backup).with_rules(rules));
                     self.alarm(context, POLL_NETWORK);
                     context.alarm(tcp::TICK, TICK);
                 }

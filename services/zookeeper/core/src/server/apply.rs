@@ -12,14 +12,14 @@ use crate::ensemble::Ensemble;
 use crate::jute::Writer;
 use crate::state::Admission;
 use crate::writes::Change;
-use crate::{Acl, Command, ConnectionId, Error, Handshake, Op, Request, Rules, Welcome, acl};
+use crate::{Acl, Command, ConnectionId, Error, Handshake, Op, Request, Welcome, acl};
 
 /// Maximum number of nodes that one sweep removes.
 pub(super) const MAX_SWEPT: usize = 10_000;
 /// The capacity that the buffer for answers keeps after a large one.
 const KEPT_BYTES: usize = 64 << 10;
 
-impl<R: Rules> Server<R> {
+impl Server {
     /// Applies the command at this index of the log.
     pub fn apply(&mut self, index: u64, command: &[u8]) -> Applied {
         match Entry::decode(command) {

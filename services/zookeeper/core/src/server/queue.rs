@@ -209,7 +209,7 @@ fn decode(frame: &[u8]) -> Result<Request<'_>, Error> {
     Request::read(op?, &mut body)
 }
 
-impl<R: Rules> Server<R> {
+impl Server {
     /// Takes the contents of a frame that follows the handshake. Poll the connection afterwards.
     pub fn receive(&mut self, id: ConnectionId, frame: &[u8]) {
         let (xid, op, _) = Op::split(frame);

@@ -20,7 +20,7 @@ const MAX_RENEWALS: usize = 16_384;
 /// The bit that marks a session of a read-only server. No other server knows such a session.
 const LOCAL_SESSION: i64 = 1 << 62;
 
-impl<R: Rules> Server<R> {
+impl Server {
     /// Opens a connection. `password` must be random, and becomes that of a new session.
     pub fn connect(
         &mut self,

@@ -38,8 +38,6 @@ impl StateMachine for Leader {
 }
 
 impl Replicated for Leader {
-    type Rules = Sound;
-
     fn with_server<T>(&self, look: impl FnOnce(&Server) -> T) -> T {
         look(&self.0.borrow())
     }

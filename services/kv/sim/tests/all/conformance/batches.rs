@@ -86,7 +86,7 @@ pub(crate) fn may_resume_from_the_previous_applied_index<L: Wired<Rules = Withou
         };
         let plan = Plan { seed, mix, ..Plan::default() };
         let rules = Without::default();
-        let report = cluster::<L, _>(plan, rules, rules).with_marks(marks).run();
+        let report = cluster::<L>(plan, rules, rules).with_marks(marks).run();
         assert_eq!(report.verdict, Verdict::Sound, "seed {seed}");
     }
 }

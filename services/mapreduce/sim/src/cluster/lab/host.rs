@@ -79,7 +79,7 @@ pub(crate) struct Shared {
     rules: Without,
     submission: Submission,
     /// A lone leader has no successor, so its orders need no confirmation of its leadership.
-    replica: Replica<Jobs<Without>, CheckedDuty<false>>,
+    replica: Replica<Jobs, CheckedDuty<false>>,
     epoch: Epoch,
     files: Files,
     /// The disk of each running worker, by its address.
@@ -98,7 +98,7 @@ impl Shared {
         let mut shared = Self {
             rules,
             submission,
-            replica: Replica::new(Jobs::new(rules), Index::ZERO),
+            replica: Replica::new(Jobs::with_rules(rules), Index::ZERO),
             epoch: Epoch::default(),
             files: Files::default(),
             disks: BTreeMap::new(),
@@ -199,7 +199,7 @@ impl Coordinator {
 }
 
 struct Machine {
-    worker: Worker<Without>,
+    worker: Worker,
     /// The worker's current state, whether or not it was sent.
     report: Report,
     /// Each running step with its start and its length, by the tag of the alarm that ends it.
@@ -309,7 +309,7 @@ impl App<Endpoint> for Host {
             let id = WorkerId(node.0 << 32 | u64::from(context.start_count()));
             let (name, address) = (node.to_string(), id.0.to_string());
             let info = WorkerInfo { id, name, address, node: Some(node), slots: 1 };
-            let mut worker = Worker::new(info, shared.rules);
+            let mut worker = Worker::new(info).with_rules(shared.rules);
             let report = worker.report(false);
             Role::Worker(Box::new(Machine {
                 worker,

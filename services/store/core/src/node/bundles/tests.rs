@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use alloc::{format, vec};
 
 use bytes::Bytes;
-use synod_engine::{Context, Effect, Engine, Input, LinkState, Random, Sound, TaskId, To, Token};
+use synod_engine::{Context, Effect, Engine, Input, LinkState, Random, TaskId, To, Token};
 
 use super::*;
 use crate::job::Stage;
@@ -55,7 +55,7 @@ impl Coordinator {
             your_lead_us: 0,
         };
         let mut node = Self {
-            engine: Store::new(Config::new(NodeId(1), Sound)),
+            engine: Store::new(Config::new(NodeId(1))),
             layout: Arc::new(Layout::of(ring.clone())),
             batch: None,
             merges: Vec::new(),

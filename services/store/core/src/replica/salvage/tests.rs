@@ -3,7 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 
-use synod_engine::{NodeId, Sound};
+use synod_engine::NodeId;
 
 use super::*;
 use crate::row::Content;
@@ -57,7 +57,7 @@ fn adopt(replica: &mut Replica<Journaled>, layout: Arc<Layout>) {
 
 /// A replica in `round` that has the key `kept`, and has deleted `deleted` in round 0.
 fn original(round: u64) -> Replica<Journaled> {
-    let config = Config::new(NODE, Sound);
+    let config = Config::new(NODE);
     let mut replica = Replica::open(config, Journaled::default(), DiskIncarnation(1)).unwrap();
     adopt(&mut replica, layout(0, &[]));
     let value = || Content::Value("value".into());
