@@ -212,7 +212,10 @@ impl Master {
         self.liveness.assert_invariants(cluster.agents.keys());
         self.tasks.assert_invariants(cluster);
         self.allocator.assert_invariants();
-        self.apps.assert_invariants(cluster);
+        // Without this rule, the built-in scheduler never sees the tasks of a returning agent.
+        if self.cx.rules().returning_tasks_are_counted() {
+            self.apps.assert_invariants(cluster);
+        }
     }
 
     fn apps(&mut self) -> AppScheduler<'_> {

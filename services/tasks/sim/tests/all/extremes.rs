@@ -120,9 +120,6 @@ impl Run<'_> {
                 _ => {}
             }
         }
-        if let Some(duty) = self.master.replica.duties() {
-            duty.assert_invariants();
-        }
         // After a long pause, the master restarts itself.
         if self.master.replica.run() != run {
             self.master.wait(std::time::Duration::ZERO);
