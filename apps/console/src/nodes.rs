@@ -57,7 +57,7 @@ async fn report(
     let Some(address) = context.server().http_addresses().remove(&NodeId(id)) else {
         return json_response(&json!({ "error": "its HTTP address is unknown" }));
     };
-    // The member would log a denial at each poll, and one of 0.1.5 would ignore the caller.
+    // The member would log a denial at each poll.
     let may_read_metrics = caller.has(Kind::Read.on(CLUSTER, Names::All));
     let metrics = async {
         if may_read_metrics {

@@ -23,11 +23,11 @@ fn refusal(frames: Option<Vec<Frame>>) -> u8 {
 async fn a_refused_peer_gets_the_reason() {
     let (_dir, node, address) = leaderless();
     write(&[&node], "it leads").await;
-    assert_eq!(refusal(exchange(address, &hello(13, ClusterId(9), 1, 2))), 0, "wrong cluster");
-    assert_eq!(refusal(exchange(address, &hello(13, CLUSTER, 1, 3))), 1, "wrong node");
+    assert_eq!(refusal(exchange(address, &hello(14, ClusterId(9), 1, 2))), 0, "wrong cluster");
+    assert_eq!(refusal(exchange(address, &hello(14, CLUSTER, 1, 3))), 1, "wrong node");
     assert_eq!(refusal(exchange(address, &hello(999, CLUSTER, 1, 2))), 2, "unknown version");
-    assert_eq!(refusal(exchange(address, &hello(13, CLUSTER, 5, 2))), 3, "stranger");
-    assert_eq!(refusal(exchange(address, &hello(13, CLUSTER, 1, 2))), 3, "listed, but no member");
+    assert_eq!(refusal(exchange(address, &hello(14, CLUSTER, 5, 2))), 3, "stranger");
+    assert_eq!(refusal(exchange(address, &hello(14, CLUSTER, 1, 2))), 3, "listed, but no member");
     let mut another = Vec::new();
     frame::write(HELLO, 0, &mut another, |out| {
         out.extend_from_slice(b"synod/p2");
@@ -46,7 +46,7 @@ async fn garbage_is_not_answered_and_does_no_harm() {
     oversized.extend_from_slice(&[0; 64]);
     let mut not_a_hello = Vec::new();
     frame::write(MESSAGES, 0, &mut not_a_hello, |out| out.extend_from_slice(b"boo"));
-    let mut flipped = hello(13, CLUSTER, 1, 2);
+    let mut flipped = hello(14, CLUSTER, 1, 2);
     *flipped.last_mut().unwrap() ^= 1;
     for bytes in [b"SSH-2.0-OpenSSH\r\n".to_vec(), oversized, not_a_hello, flipped] {
         assert_eq!(exchange(address, &bytes), Some(Vec::new()), "{bytes:?}");
@@ -75,7 +75,7 @@ async fn silent_connections_keep_no_peer_waiting() {
     let node = begin(&config).unwrap();
     let _silent = Vec::from_iter((0..60).map(|_| TcpStream::connect(config.listen).unwrap()));
     assert_eq!(
-        refusal(exchange(config.listen, &hello(13, ClusterId(9), 2, 1))),
+        refusal(exchange(config.listen, &hello(14, ClusterId(9), 2, 1))),
         0,
         "it is answered"
     );
@@ -91,7 +91,7 @@ async fn garbage_after_the_handshake_ends_the_session() {
     let mut malformed = Vec::new();
     frame::write(MESSAGES, 0, &mut malformed, |out| out.extend_from_slice(&[0xff; 40]));
     for garbage in [oversized, malformed] {
-        let bytes = [hello(13, CLUSTER, 1, 2), ready(13), garbage].concat();
+        let bytes = [hello(14, CLUSTER, 1, 2), ready(14), garbage].concat();
         let frames = exchange(address, &bytes).unwrap();
         assert_eq!(frames[0].kind, WELCOME);
     }
@@ -106,7 +106,7 @@ async fn a_message_for_a_group_that_is_not_hosted_here_is_dropped_and_harms_no_o
     let mut other_group = Vec::new();
     let prefixed = [3, 0, 0, 0, 1, 0, 0, 0, 0];
     frame::write(MESSAGES, 0, &mut other_group, |out| out.extend_from_slice(&prefixed));
-    stream.write_all(&[hello(13, CLUSTER, 1, 2), ready(13), other_group.clone()].concat()).unwrap();
+    stream.write_all(&[hello(14, CLUSTER, 1, 2), ready(14), other_group.clone()].concat()).unwrap();
     let dropped = |count: u32| {
         let mut text = String::new();
         prometheus_client::encoding::text::encode(&mut text, &node.metrics).unwrap();
@@ -155,7 +155,7 @@ async fn a_leaderless_node_accepts_a_new_incarnation_unless_it_was_emptied() {
     let dir = tempfile::tempdir().unwrap();
     let addresses = addresses(2);
     let _waits_for_the_other = begin(&config(2, dir.path(), &addresses)).unwrap();
-    for hello in [hello(13, CLUSTER, 1, 2), reborn(Incarnation::newcomer(8))] {
+    for hello in [hello(14, CLUSTER, 1, 2), reborn(Incarnation::newcomer(8))] {
         let mut stream = TcpStream::connect(addresses[1]).unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream.write_all(&hello).unwrap();

@@ -34,7 +34,7 @@ async fn another_user_cannot_call_as_a_peer() {
 
     for (socket, expected) in [(other, REFUSED), (TcpSocket::new_v4().unwrap(), WELCOME)] {
         let mut stream = socket.connect(addresses[1]).await.unwrap();
-        stream.write_all(&hello(13, CLUSTER, 1, 2)).await.unwrap();
+        stream.write_all(&hello(14, CLUSTER, 1, 2)).await.unwrap();
         let mut answer = [0; KIND_AT + 1];
         stream.read_exact(&mut answer).await.unwrap();
         assert_eq!(answer[KIND_AT], expected);

@@ -75,9 +75,9 @@ fn the_test_helpers_write_the_released_bytes() {
 }
 
 #[tokio::test]
-async fn a_peer_of_version_13_is_answered_in_version_13() {
-    let (incarnation, answer, first) = call([hello(13, CLUSTER, 1, 2), ready(13)].concat()).await;
-    assert_eq!(hex::encode(answer), hex::encode(welcome(13, incarnation)));
+async fn a_peer_of_version_14_is_answered_in_version_14() {
+    let (incarnation, answer, first) = call([hello(14, CLUSTER, 1, 2), ready(14)].concat()).await;
+    assert_eq!(hex::encode(answer), hex::encode(welcome(14, incarnation)));
     assert_eq!(first.kind, CONTACTS);
 }
 
@@ -85,7 +85,7 @@ async fn a_peer_of_version_13_is_answered_in_version_13() {
 async fn any_other_version_is_refused_and_the_newest_is_named() {
     let (_dir, node, address) = leaderless();
     admit(&node).await;
-    for unknown in [0, 1, 2, 12, PeerVersion::NEWEST.0 + 1, u16::MAX] {
+    for unknown in [0, 1, 2, 13, PeerVersion::NEWEST.0 + 1, u16::MAX] {
         let frames = exchange(address, &hello(unknown, CLUSTER, 1, 2)).unwrap();
         assert_eq!(frames[0].kind, REFUSED);
         let named = &frames[0].payload[8..10];

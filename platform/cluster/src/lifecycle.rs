@@ -24,8 +24,7 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 pub fn peer_version_of(level: FeatureLevel) -> Option<PeerVersion> {
     // Each further level gets a row of its own.
     match level {
-        _ if level <= FeatureLevel::FOUNDING => Some(PeerVersion::OLDEST),
-        FeatureLevel::APPS => Some(PeerVersion(14)),
+        _ if level <= FeatureLevel::APPS => Some(PeerVersion::OLDEST),
         FeatureLevel::FENCES => Some(PeerVersion(15)),
         _ => None,
     }

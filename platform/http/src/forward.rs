@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::Extension;
 use axum::body::{Body, to_bytes};
-use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, LOCATION};
+use axum::http::header::{CONTENT_TYPE, HeaderName, LOCATION};
 use axum::http::uri::PathAndQuery;
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
@@ -13,7 +13,6 @@ use axum::response::Response;
 use bytes::Bytes;
 use synod_net::http::{Client, Request, Timeouts};
 use synod_net::{Error, Outcome};
-use synod_rights::{NODE, ROOT};
 use synod_tls::Connector;
 use tokio::time::timeout;
 
@@ -79,26 +78,12 @@ pub async fn follow_redirect(
     let method = if is_post { Method::POST } else { Method::GET };
     let response = next.run(axum::extract::Request::from_parts(head, body.clone().into())).await;
     let Some((address, path)) = redirect_target(&response) else { return response };
-    let mut request = request_of(&caller, method, &path, body);
-
-    // A leader of 0.1.5 ignores the caller, and would give a user the rights of this node. It refuses
-    // an unknown scheme of authorization, which later releases ignore in a forwarded request.
-    let is_user = caller.name().is_some_and(|name| ![ROOT, NODE].contains(&name));
-    if is_user {
-        request = request.header(AUTHORIZATION, "Forwarded");
-    }
+    let request = request_of(&caller, method, &path, body);
 
     let timeouts = Timeouts::new(CONSOLE_CONNECT_TIMEOUT, CONSOLE_TIMEOUT);
     match Client::new(Connector::current(), timeouts).send(&address, &request).await {
         Ok(response) if response.status() == StatusCode::TEMPORARY_REDIRECT => {
             let why = "the leader is changing; nothing was changed; try again";
-            refuse(StatusCode::SERVICE_UNAVAILABLE, why)
-        }
-        Ok(response) if is_user && response.status() == StatusCode::UNAUTHORIZED => {
-            let why = format!(
-                "the leader runs an older release, which cannot check a forwarded user; nothing \
-                 was changed; finish the upgrade, or use the console at {address}"
-            );
             refuse(StatusCode::SERVICE_UNAVAILABLE, why)
         }
         Ok(response) => response.into_inner().map(Body::new),

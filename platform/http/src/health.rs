@@ -201,7 +201,7 @@ impl HttpServer {
             FeatureLevel::FOUNDING
         );
         for peer in status.peers.iter().filter(|peer| peer.version.is_none()) {
-            what += &format!("; node {} is down or runs a release before 0.1.5", peer.node.0);
+            what += &format!("; node {} is down or runs a release before 0.1.6", peer.node.0);
         }
         Some(Problem::error(report.kind, what, report.advice))
     }

@@ -21,8 +21,7 @@ const MAX_ANSWER_BYTES: usize = 64 << 10;
 pub struct Machine {
     /// The machine's clock, in milliseconds since 1970.
     pub time_ms: u64,
-    /// The steps of that clock. Empty from a node of release 0.1.5.
-    #[serde(default)]
+    /// The steps of that clock.
     pub clock: History,
     /// The number of files and sockets that the node has open, if known.
     pub open_files: Option<u64>,

@@ -10,11 +10,9 @@ pub struct AnnouncedPort {
     /// The host and the port number.
     pub address: String,
     pub(crate) only_for_clients: bool,
-    /// Whether clients connect to the port. 0.1.5 sends neither this field nor the next.
-    #[serde(default)]
+    /// Whether clients connect to the port.
     pub(crate) has_clients: bool,
     /// Whether the port has the cluster's TLS, if there is any.
-    #[serde(default)]
     pub(crate) has_tls: bool,
 }
 

@@ -21,7 +21,7 @@ pub(super) async fn probe(target: &Target, survey: &Survey) -> Vec<Unreachable> 
         .nodes
         .iter()
         .map(|node| get_json::<Vec<PublishedPort>>(target, &node.address, "/health/addresses"));
-    // A node that refuses this route also refuses `/machine`, which is reported. 0.1.5 lacks the route.
+    // A node that refuses this route also refuses `/machine`, which is reported.
     let ports = join_all(lists).await.into_iter().flatten().flatten().collect();
 
     // Only a cluster's file guarantees that all ports have this command's TLS. Under etcd's flags they need not.

@@ -7,7 +7,6 @@ use futures_util::future::try_join_all;
 use serde_json::json;
 use synod_auth_server::wire::{Hello, Introduction, Join, Welcome, token_id};
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::note;
 use synod_cluster::config::Member;
 use synod_rights::NODE;
 use synod_tls::{Connector, Tls, issuing};
@@ -27,8 +26,8 @@ pub(super) struct Verified {
     /// Identifies the cluster across rotations and recoveries.
     pub(super) lineage: u64,
     pub(super) services: Vec<String>,
-    /// The member that has answered. `None` if it runs 0.1.5, which proves no address.
-    node: Option<Member>,
+    /// The member that has answered.
+    node: Member,
     addresses: Vec<String>,
     connector: Connector,
     secret: String,
@@ -76,6 +75,8 @@ impl Verified {
             )));
         }
 
+        let node = node.ok_or_else(foreign)?;
+
         // The pin keeps out another holder of the token, and the keys keep out a removed member.
         let keys = members.iter().filter(|key| issuing::is_public_key(key));
         let keys = keys.map(|key| (key.as_str(), NODE.to_owned(), u64::MAX));
@@ -94,10 +95,7 @@ impl Verified {
     /// Checks that a machine of this kind reaches the addresses that the member publishes. The typed
     /// one may be another, and nobody has proved those of `synod init` before.
     pub(super) async fn check_published(&self, kind: Kind) -> Result<()> {
-        let Some(node) = &self.node else {
-            note!("The cluster runs 0.1.5, so it cannot check that it reaches this machine.");
-            return Ok(());
-        };
+        let node = &self.node;
 
         // The handshake shows that a port leads to a member, with a certificate for that host. The
         // peer port gets none: it would log a warning about a caller without a node's certificate.

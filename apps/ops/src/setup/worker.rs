@@ -149,11 +149,6 @@ impl Worker {
         let proof = if is_running { Proof::none(&self.address) } else { self.proof().await? };
         let _lock = home.create()?;
         let welcome = admit_machine(home, cluster, proof, Join::default()).await?;
-        if let Some(roster) = &welcome.directory.roster
-            && self.has_moved_in(roster, home)?
-        {
-            return Err(rejected("a member of 0.1.5 cannot change this address; upgrade it first"));
-        }
         store(home, &welcome)?;
         if self.kind() == Kind::Agent {
             home.folder.write(HOST_FILE, &canonical_host(&self.address)).map_err(failed)?;

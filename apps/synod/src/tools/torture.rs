@@ -53,7 +53,7 @@ pub(crate) struct TortureArgs {
     /// transfer
     #[arg(long, value_name = "FILE|ADDRESSES", value_delimiter = ',')]
     attach: Vec<String>,
-    /// Run the nodes from this synod program, of release 0.1.5 or later
+    /// Run the nodes from this synod program, of release 0.1.6 or later
     #[arg(long, value_name = "FILE", conflicts_with = "attach")]
     program: Option<PathBuf>,
     /// The directory for the nodes' data and the report

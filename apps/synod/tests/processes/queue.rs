@@ -136,7 +136,6 @@ async fn bad_input_changes_nothing_and_names_the_right_form() {
         ("named/default/fail", json!({ "attempt": 1, "reason": "r".repeat(1_001) }), "longer"),
         ("named/default/ack", json!({}), "push, take, done"),
         ("named/a%2Fb/purge", json!({}), "a queue's name"),
-        ("push", json!({ "work": "w", "delay_ms": 5 }), "`delay_ms` needs the route"),
         ("push", json!({ "work": "w", "queue": "mail" }), "unknown field `queue`"),
         ("take", json!({ "silence_ms": 9, "queue": "mail" }), "unknown field `queue`"),
         ("working", json!({ "attempt": 1, "silence_ms": 9 }), "unknown field `silence_ms`"),

@@ -1,4 +1,4 @@
-//! The gate: a node serves only from feature level 7 on, and runs only beside release 0.1.5.
+//! The gate: a node serves only from feature level 7 on, and runs only beside release 0.1.6.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -131,7 +131,7 @@ async fn an_older_peer_and_a_low_peer_version_are_refused_with_advice() {
     let peer = cluster.status(1).await.unwrap().contact.address;
     let mut hello = Vec::new();
     synod_codec::frame::write(1, 0, &mut hello, |out| {
-        out.extend_from_slice(b"synod/p2\x0c\x00");
+        out.extend_from_slice(b"synod/p2\x0d\x00");
         // The cluster, the caller, this node, the caller's incarnation, and the purpose: a link.
         synod_codec::encode(&(cluster.id, 2u64, 1u64, 7u64, 0u8), out);
     });
@@ -140,11 +140,11 @@ async fn an_older_peer_and_a_low_peer_version_are_refused_with_advice() {
     let mut refusal = Vec::new();
     stream.read_to_end(&mut refusal).unwrap();
     assert!(refusal.ends_with(b"synod/p2\x0f\x00\x02\x0f"), "{refusal:?}");
-    let advice = "stop all nodes to upgrade, or upgrade to 0.1.5 first";
+    let advice = "stop all nodes to upgrade, or upgrade to 0.1.6 first";
     until("the advice is logged", async || log_of(&cluster, 1).contains(advice).then_some(()))
         .await;
 
-    let held = cluster.join_with("[limits]\npeer_version = 12");
+    let held = cluster.join_with("[limits]\npeer_version = 13");
     assert_ne!(cluster.ended(held).await, Some(0));
     assert!(log_of(&cluster, held).contains("remove `peer_version`, and either stop all nodes"));
 }

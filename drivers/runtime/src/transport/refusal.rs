@@ -61,8 +61,8 @@ impl fmt::Display for Refusal {
             }
             Self::Version { mine } if *mine < PeerVersion::OLDEST => write!(
                 f,
-                "it speaks version {mine} of the protocol, as a release before 0.1.5 does, or 0.1.5 \
-                 with a low `peer_version`; stop all nodes to upgrade, or upgrade to 0.1.5 first and \
+                "it speaks version {mine} of the protocol, as a release before 0.1.6 does, or 0.1.6 \
+                 with a low `peer_version`; stop all nodes to upgrade, or upgrade to 0.1.6 first and \
                  remove `peer_version`"
             ),
             Self::Version { mine } if PeerVersion::SPOKEN.contains(mine) => write!(

@@ -9,8 +9,7 @@
 //!
 //! | version | releases | feature level |
 //! |---|---|---|
-//! | 2 to 12 | up to 0.1.4; refused | 0 to 6 |
-//! | 13 | 0.1.5 | 7 |
+//! | 2 to 13 | up to 0.1.5; refused | 0 to 7 |
 //! | 14 | 0.1.6 | 8 |
 //! | 15 | after 0.1.6 | 9 |
 
@@ -26,7 +25,7 @@ pub struct PeerVersion(pub u16);
 
 impl PeerVersion {
     /// The oldest that this program speaks.
-    pub const OLDEST: Self = Self(13);
+    pub const OLDEST: Self = Self(14);
     /// The newest that this program speaks.
     pub const NEWEST: Self = Self(15);
 

@@ -146,9 +146,9 @@ impl LimitSettings {
         }
         if self.peer_version() < PeerVersion::OLDEST {
             return Err(format!(
-                "peer_version is {}, but this program runs only beside release 0.1.5, which has {}; \
+                "peer_version is {}, but this program runs only beside release 0.1.6, which has {}; \
                  remove `peer_version`, and either stop all nodes to upgrade, or finish the upgrade \
-                 to 0.1.5 first",
+                 to 0.1.6 first",
                 self.peer_version(),
                 PeerVersion::OLDEST
             ));

@@ -82,7 +82,6 @@ enum ProofFormat {
 
 impl Caller {
     /// The headers with which another node serves a request as this caller's, and not as this node's.
-    /// Nodes of 0.1.5 ignore them.
     #[must_use]
     pub fn forwarding_headers(&self) -> HeaderMap {
         let claim = match &self.identity {

@@ -107,8 +107,8 @@ impl Keeper {
     async fn prove(&self, join: &Join, address: &str, is_known: bool) -> Result<(), Refusal> {
         if join.ports.is_empty() && !is_known {
             return Err(Refusal::refused(
-                "the cluster must call this machine back at its address; upgrade synod on the \
-                 machine, or stop it if it is running there",
+                "the cluster must call this machine back at its address; stop synod on the \
+                 machine if it is running there",
             ));
         }
         callback::call(address, &join.ports, &join.key).await.map_err(|why| {

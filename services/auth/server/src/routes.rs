@@ -217,11 +217,10 @@ async fn change(
     if let Some(Err(why)) = command.as_ref().map(|command| check(command, &services)) {
         return refusal(&why.to_string());
     }
-    // A follower of 0.1.5 forwards under its own identity.
-    let is_forwarded = (caller.is_forwarded() || caller.is_trusted_as_node())
-        && head.headers.contains_key("synod-forwarded");
+    // The node that has forwarded a request has checked it, and writes its audit line.
+    let is_forwarded = caller.is_forwarded() && head.headers.contains_key("synod-forwarded");
     let is_new_role = head.uri.query() == Some("new_role");
-    let command = command.filter(|_| is_new_role || !is_forwarded);
+    let command = if is_forwarded && !is_new_role { None } else { command };
     if let (Some(Command::RemoveUser(user)), Some(keeper)) = (&command, &keeper)
         && head.uri.query() != Some("stop_apps")
         && let Err(why) = check_removal(keeper, user).await

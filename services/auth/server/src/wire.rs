@@ -54,8 +54,7 @@ pub struct Introduction {
     pub authorities: Vec<String>,
     pub members: Vec<String>,
     pub services: Vec<String>,
-    /// The addresses that the answering member publishes. Only for a known token; 0.1.5 sends none.
-    #[serde(default)]
+    /// The addresses that the answering member publishes. Only for a known token.
     pub node: Option<Member>,
 }
 
@@ -67,7 +66,6 @@ pub struct Join {
     /// A machine's `host:port`.
     pub address: Option<String>,
     /// The ports of that host at which the machine answers the [call](crate::callback) of the member.
-    #[serde(default)]
     pub ports: Vec<u16>,
     /// The id of a member that has joined before.
     pub node: Option<u64>,
@@ -88,8 +86,6 @@ pub struct Welcome {
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Directory {
     pub cluster: u64,
-    /// The node's founding. 0.1.5 sends none.
-    #[serde(default)]
     pub founding: Option<synod_engine::FoundingId>,
     pub engine: EngineName,
     pub nodes: Vec<Member>,
@@ -100,8 +96,7 @@ pub struct Directory {
     pub authority: String,
     /// Only for machines, and only if it differs from theirs.
     pub roster: Option<Roster>,
-    /// Beside a roster, the node's [`TASK_SETTINGS`]. 0.1.5 sends none.
-    #[serde(default)]
+    /// Beside a roster, the node's [`TASK_SETTINGS`].
     pub task_settings: String,
 }
 

@@ -14,7 +14,7 @@ use crate::hosting::{CacheLifecycle, CacheSettings, Dormant, Settings};
 
 /// The log of the map.
 pub(crate) const MAP_GROUP: GroupId = GroupId(11);
-/// The engine that elects primaries. The next id is not free: 0.1.5 sends statuses to it.
+/// The engine that elects primaries.
 pub(crate) const ELECTION_GROUP: GroupId = GroupId(12);
 
 /// Replication between the caches of two nodes, which is served only at the peer port.

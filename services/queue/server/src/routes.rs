@@ -13,7 +13,6 @@ use axum::routing::post;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
-use synod_consensus::Refusal;
 use synod_error::{Context, ErrorMessage, bail};
 use synod_http::{Caller, Calls, JsonRequest, JsonService, Needs};
 use synod_http::{parse_json, refuse, refuse_over_quota};
@@ -92,11 +91,6 @@ async fn list_queues(
                 queues.retain(|queue| caller.has(right(Kind::Read, &queue.name)));
                 Outcome::Done(Answer::Queues(queues))
             }
-            // A leader of 0.1.5 would list all queues for a forwarded request. Any node can answer,
-            // so this one tries again.
-            Outcome::Refused(Refusal::NotLeader { .. }) => {
-                Outcome::Refused(Refusal::NotLeader { leader: None })
-            }
             outcome => outcome,
         }
     };
@@ -122,12 +116,6 @@ async fn serve_short(
     request: JsonRequest,
 ) -> Reply {
     let call = parse(Name::default(), verb, request.body()).map_err(invalid)?;
-    // The request may be forwarded to a leader of 0.1.5, whose route would ignore the delay.
-    if let Call::Change { request: push, .. } = &call
-        && matches!(push.action, Action::Push { delay_ms: 1.., .. })
-    {
-        return Err(invalid("`delay_ms` needs the route /queue/named/default/push"));
-    }
     routes.answer(&request, call).await
 }
 

@@ -126,9 +126,7 @@ impl Node {
     ) -> Result<Vec<Result<TimedAnswer, Error>>, Error> {
         let mut body = Vec::with_capacity(size_bytes + 16 * calls.len());
         synod_codec::encode(calls, &mut body);
-        // A node of 0.1.5 sends the deadlines only if this header asks for them.
-        let request =
-            Request::post(CALLS_PATH, body).header(header::ACCEPT, TimedAnswer::MEDIA_TYPE);
+        let request = Request::post(CALLS_PATH, body);
         let body = read_body(self.request(&request).await?).await?;
         synod_codec::decode(&body).map_err(|why| self.doubt(why))
     }

@@ -8,7 +8,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use bytes::Bytes;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use synod_http::{
     BufferCharge, Buffers, Caller, Calls, Denial, Hosted, JsonService, Needs, RequestContext,
@@ -27,8 +26,7 @@ pub(crate) fn shown(server: &Server, rings: Rings) -> Hosted {
     let routes = [
         ("/keys/{keyspace}", get(one)),
         ("/keys/{keyspace}/{*key}", get(one).put(one).delete(one)),
-        ("/v1/calls", post(many_without_expiry)),
-        ("/v2/calls", post(many::<TimedCall>)),
+        ("/v2/calls", post(many)),
         ("/status", get(status).layer(Extension(rings.clone()))),
     ];
     let calls = Calls::new(rings.clone());
@@ -43,7 +41,6 @@ pub(crate) fn shown(server: &Server, rings: Rings) -> Hosted {
         .route("/keyspaces/expiring", create_expiring)
         .needs("/store/keyspaces", Needs::Right(Kind::Admin))
         .needs("/store/keys", Needs::User)
-        .needs("/store/v1/calls", Needs::User)
         .needs("/store/v2/calls", Needs::User)
         .needs("/store/status", Needs::User)
         .despite_faults("/store/status");
@@ -147,23 +144,8 @@ async fn one(
     Ok((headers, response).into_response())
 }
 
-/// Like [`many`], for the calls to which a client of 0.1.5 gives no expiry.
-async fn many_without_expiry(
-    server: State<Server>,
-    caller: Extension<Caller>,
-    context: Extension<RequestContext>,
-    headers: HeaderMap,
-    body: Bytes,
-) -> Result<Response, Refused> {
-    // Earlier clients cannot read answers with deadlines.
-    if headers.get(header::ACCEPT).is_none_or(|accepted| accepted != TimedAnswer::MEDIA_TYPE) {
-        return Err(invalid("this client is too old; upgrade it to 0.1.5 or later".into()));
-    }
-    many::<Call>(server, caller, context, body).await
-}
-
 /// Serves a batch of independent calls from the Rust client. The answers are in the same order.
-async fn many<C: DeserializeOwned + Into<TimedCall>>(
+async fn many(
     State(server): State<Server>,
     Extension(caller): Extension<Caller>,
     Extension(context): Extension<RequestContext>,
@@ -172,13 +154,13 @@ async fn many<C: DeserializeOwned + Into<TimedCall>>(
     // A list starts with its length, which takes one byte below 128. A long one is never decoded.
     const { assert!(Call::MAX_AT_ONCE < 128) };
     let length = body.first().filter(|length| usize::from(**length) <= Call::MAX_AT_ONCE);
-    let calls = length.and_then(|_| synod_codec::decode::<Vec<C>>(&body).ok());
+    let calls = length.and_then(|_| synod_codec::decode::<Vec<TimedCall>>(&body).ok());
     let calls = calls.ok_or_else(|| {
         invalid(format!("the body is not a list of at most {} calls", Call::MAX_AT_ONCE))
     })?;
     let mut permitted = Vec::with_capacity(calls.len());
     let check = |timed: TimedCall| permit(&caller, &timed.call).map(|()| permitted.push(timed));
-    let permissions = Vec::from_iter(calls.into_iter().map(Into::into).map(check));
+    let permissions = Vec::from_iter(calls.into_iter().map(check));
     let (results, charge) = call_in_turn(&server, permitted, context.buffers()).await;
 
     let mut results = results.into_iter();

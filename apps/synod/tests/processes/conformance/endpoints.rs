@@ -132,7 +132,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             ("put", "default/b/", "PUT /store/keys/default/b/k v"),
             ("change keyspaces", "", r#"POST /store/keyspaces {"name":"k","n":1}"#),
         ],
-        oversized: &[("POST /store/v1/calls <long>", TOO_LONG)],
+        oversized: &[("POST /store/v2/calls <long>", TOO_LONG)],
         large: Some("GET /store/keys/default/a/large"),
         ..endpoint("store", Wire::Http)
     },

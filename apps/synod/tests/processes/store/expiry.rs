@@ -1,6 +1,6 @@
 //! Expiry from the write of a value to the restore of a backup.
 
-use synod_store_client::{Call, Expiry, Operation, Tuning};
+use synod_store_client::Expiry;
 
 use super::*;
 
@@ -8,15 +8,6 @@ use super::*;
 async fn expired(store: &Client, key: &'static str) {
     let is_gone = async || store.get(key).await.ok().filter(|entry| entry.values.is_empty());
     until(&format!("{key} has expired"), is_gone).await;
-}
-
-/// A scan as a client without expiry sends it. Returns the whole response.
-fn scan_as_older_client(address: &str) -> String {
-    let operation = Operation::Scan { prefix: "".into(), cursor: 0 };
-    let call = Call { keyspace: "sessions".into(), operation, tuning: Tuning::default() };
-    let mut body = Vec::new();
-    synod_codec::encode(&vec![call], &mut body);
-    request(address, "POST", "store/v1/calls", str::from_utf8(&body).unwrap())
 }
 
 #[tokio::test]
@@ -33,7 +24,6 @@ async fn expiry_is_undone_by_no_absent_node_and_no_restore() {
     let deadline = sessions.get_timed("usual").await.unwrap().1[0].unwrap();
     let put = "store put kept v -k sessions --ttl never --timeout-ms 60000";
     expect_output(&cluster, put, 0, "written").await;
-    assert!(scan_as_older_client(&cluster.https[0]).contains("upgrade it"));
 
     // Node 3 keeps the value before the one that expires.
     cluster.kill(3);

@@ -13,7 +13,7 @@ use super::Delta;
 /// encoding.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Signal {
-    /// See [`hosted::Message::Heartbeat`]. Only a host of 0.1.5 sends it, just after its start.
+    /// See [`hosted::Message::Heartbeat`]. Hosts send a `Delta` in its place.
     Heartbeat(Vec<Status>),
     /// See [`hosted::Message::Grants`].
     Grants(Vec<Grant>),

@@ -24,8 +24,6 @@ struct Hosts {
     /// The messages that host 0 has sent, and the statuses that it has received.
     sent: Vec<Signal>,
     received: Vec<Received>,
-    /// A host that sends its heartbeats whole, as 0.1.5 does after its start.
-    sends_whole: Option<NodeId>,
 }
 
 impl Hosts {
@@ -46,7 +44,6 @@ impl Hosts {
             in_flight: Vec::new(),
             sent: Vec::new(),
             received: Vec::new(),
-            sends_whole: None,
         };
         for node in all {
             hosts.step(node, Input::Start);
@@ -73,15 +70,6 @@ impl Hosts {
         self.hosts[node.0 as usize].step(&mut context, input);
         for effect in effects {
             match effect {
-                Effect::Send {
-                    to: To::Node(to),
-                    message: Signal::Delta(Topic::Heartbeat, _),
-                    ..
-                } if self.sends_whole == Some(node) => {
-                    let encoder = &self.hosts[node.0 as usize].encoders[&Topic::Heartbeat];
-                    let statuses = Base::default().restore(encoder.last_with_base()).unwrap();
-                    self.in_flight.push((node, to, Signal::Heartbeat(statuses)));
-                }
                 Effect::Send { to: To::Node(to), message, .. } => {
                     self.in_flight.push((node, to, message));
                 }
@@ -198,12 +186,4 @@ fn a_host_that_has_lost_its_bases_misses_no_interval() {
     assert_eq!(*status, hosts.describe(*from).1);
     let resends = hosts.sent.iter().filter(|signal| matches!(signal, Signal::Resend(_)));
     assert_eq!(resends.count(), 2);
-}
-
-#[test]
-fn whole_heartbeats_are_taken_beside_deltas() {
-    let mut hosts = Hosts::settled(2);
-    hosts.sends_whole = Some(NodeId(1));
-    hosts.run(20);
-    hosts.assert_leases();
 }

@@ -80,7 +80,7 @@ impl Node {
         request.room = Some(room);
         request.follows = follows;
 
-        // Some reads go straight to the leader, as all do at a node of 0.1.5.
+        // Some reads go straight to the leader, which must answer them too.
         let server = &mut self.server.borrow_mut();
         if work == Work::Pipeline && !position.is_multiple_of(5) && server.begin_read(&request) {
             self.reads.insert(position, request);
