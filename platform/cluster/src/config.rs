@@ -24,6 +24,7 @@ use crate::error::{Error, Kind, Result};
 
 mod budget;
 mod client_limits;
+mod founding_line;
 mod hosted;
 mod hosts;
 mod limits;
@@ -46,10 +47,6 @@ pub use tls::TlsSettings;
 
 /// Maximum size of a configuration file.
 const MAX_BYTES: u64 = 16 << 20;
-
-/// The start of the line of `cluster.toml` that names the founding. It is a comment and no key,
-/// because 0.1.5 refuses unknown keys, and a node's file may be made from a copy of this file.
-const FOUNDING_LINE: &str = "#:founding ";
 
 /// The contents of `cluster.toml`, which clients read.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -156,10 +153,8 @@ impl Cluster {
     pub fn read(path: &Path) -> Result<Self> {
         let text = read_text(path)?;
         let mut cluster: Self = parse(path, &text)?;
-        if let Some(id) = text.lines().find_map(|line| line.strip_prefix(FOUNDING_LINE)) {
-            let malformed = |_| invalid(path, "#:founding needs an id in hexadecimal digits");
-            cluster.founding = Some(id.trim().parse::<FoundingId>().map_err(malformed)?);
-        }
+        cluster.founding = founding_line::decode(&text)
+            .map_err(|_| invalid(path, "#:founding needs an id in hexadecimal digits"))?;
         cluster.tls.iter_mut().for_each(|tls| tls.resolve(path));
         check_nodes(path, &cluster.nodes)?;
         Ok(cluster)
@@ -188,16 +183,17 @@ impl Cluster {
     pub fn to_toml(&self) -> String {
         let head =
             "# A synod cluster: its id, and where clients, peers and metrics of each node are.\n";
-        let founding = self.founding.map(|id| format!("{FOUNDING_LINE}{id}\n")).unwrap_or_default();
-        format!("{founding}{head}{}", toml::to_string(self).expect("a cluster is a table"))
+        let text = format!("{head}{}", toml::to_string(self).expect("a cluster is a table"));
+        match self.founding {
+            Some(id) => founding_line::replace(&text, id),
+            None => text,
+        }
     }
 
     /// Makes the file at `path` name the founding `id`. The rest of the file stays as it is.
     pub(crate) fn write_founding(path: &Path, id: FoundingId) -> std::io::Result<()> {
         let text = std::fs::read_to_string(path)?;
-        let rest: String =
-            text.split_inclusive('\n').filter(|line| !line.starts_with(FOUNDING_LINE)).collect();
-        synod_io::file::write_durably(path, format!("{FOUNDING_LINE}{id}\n{rest}").as_bytes())
+        synod_io::file::write_durably(path, founding_line::replace(&text, id).as_bytes())
     }
 }
 

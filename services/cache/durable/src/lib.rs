@@ -67,6 +67,7 @@ mod gateway;
 mod leader;
 mod listeners;
 mod message;
+mod previous;
 mod record;
 mod server;
 mod silence;

@@ -312,11 +312,9 @@ pub enum Up {
     Listen(Channel, Vec<u8>, u64),
     /// Answers the last [`Down::Probe`].
     Alive,
-    /// The gateway of this node has reported all its subscribers. A leader of 0.1.5 reads this as an
-    /// `Alive` without a probe, and ignores it.
+    /// The gateway of this node has reported all its subscribers.
     Listed(NodeId),
-    /// This node is about to get a subscriber, and needs all messages until its next `Listed`. A
-    /// leader of 0.1.5 reads this as a `Cancel` of request 0, which never exists.
+    /// This node is about to get a subscriber, and needs all messages until its next `Listed`.
     Unlisted(NodeId),
 }
 
@@ -378,8 +376,8 @@ impl Up {
                 out.number(4).number(*kind as u64).string(name).number(*count)
             }
             Self::Alive => out.number(5),
-            Self::Listed(node) => out.number(5).number(node.0),
-            Self::Unlisted(node) => out.number(2).number(0).number(node.0),
+            Self::Listed(node) => out.number(6).number(node.0),
+            Self::Unlisted(node) => out.number(7).number(node.0),
         };
     }
 
@@ -388,6 +386,9 @@ impl Up {
     /// # Errors
     /// [`Malformed`].
     pub fn read(bytes: &[u8]) -> Result<Self, Malformed> {
+        if let Some(message) = Self::read_from_0_1_6(bytes) {
+            return Ok(message);
+        }
         let input = &mut Reader(bytes);
         Ok(match input.number()? {
             0 => Self::Hello {
@@ -422,13 +423,12 @@ impl Up {
                     follows: input.number().ok().filter(|request| *request > 0),
                 },
             ),
-            2 => match (input.number()?, input.number()) {
-                (0, Ok(node)) => Self::Unlisted(NodeId(node)),
-                (request, _) => Self::Cancel(request),
-            },
+            2 => Self::Cancel(input.number()?),
             3 => Self::Unwatch(input.number()?),
             4 => Self::Listen(Channel::read(input)?, input.string()?.into(), input.number()?),
-            5 => input.number().map_or(Self::Alive, |node| Self::Listed(NodeId(node))),
+            5 => Self::Alive,
+            6 => Self::Listed(NodeId(input.number()?)),
+            7 => Self::Unlisted(NodeId(input.number()?)),
             _ => return Err(Malformed),
         })
     }

@@ -25,6 +25,7 @@
 
 extern crate alloc;
 
+mod boundary;
 mod clients;
 mod clock;
 mod duties;
@@ -37,6 +38,7 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 
+pub use boundary::{Boundary, NO_ATTEMPT};
 pub use clients::MAX_CLIENTS;
 pub use duties::{Timer, Watch};
 pub use message::{

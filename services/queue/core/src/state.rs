@@ -71,7 +71,7 @@ impl Queues {
     /// The number and the log index of the last request of a client of the default queue, unless the
     /// client was evicted.
     #[must_use]
-    pub fn last_request(&self, client: u64) -> Option<(u64, Index)> {
+    pub(crate) fn last_request(&self, client: u64) -> Option<(u64, Index)> {
         let last = self.clients.requests().get(&(Name::default(), client))?;
         Some((last.number, last.index))
     }

@@ -4,9 +4,8 @@
 //! end the attempt of another task. Workers therefore get a *long* number, from a range that no task
 //! reaches. The log keeps the *short* one, which earlier releases also gave to workers.
 //!
-//! Short numbers are accepted up to the *boundary*: the newest attempt that was running when long
-//! numbers began. The boundary is stored in the request number of a reserved client, whose requests
-//! do nothing.
+//! Short numbers are accepted up to the [`Boundary`]: the newest attempt that was running when long
+//! numbers began.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,21 +14,13 @@ use std::time::Duration;
 
 use synod_consensus::{Outcome, Refusal, Role};
 use synod_io::task::next_tick;
-use synod_queue_core::{Action, Answer, Command, Done, Failed, MAX_CLIENTS, Name, Query};
+use synod_queue_core::{Action, Answer, Boundary, Command, Failed, NO_ATTEMPT, Name, Query};
 use synod_queue_core::{Question, Queues, Request, Response};
 use synod_runtime::{Handle, Oneshot};
 use tokio::time::{Instant, timeout_at};
 
 /// The long numbers. A restored queue counts its attempts from a time in microseconds, far above.
 const LONG: Range<u64> = 1_000_000_000_000..2_000_000_000_000;
-/// A number that no attempt has.
-const NO_ATTEMPT: u64 = 0;
-/// The client whose request number holds the boundary.
-const RECORDER: u64 = u64::from_be_bytes(*b"boundary");
-/// The low bits of that number, which count renewals.
-const RENEWAL_BITS: u32 = 24;
-/// Number of log entries after which the record is renewed, so that its client is not evicted.
-const RENEWAL_ENTRIES: u64 = MAX_CLIENTS as u64 / 4;
 /// Interval between checks of the record's age.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Maximum time for which a worker's report waits for its entry in the log.
@@ -105,14 +96,14 @@ impl Attempts {
     /// Records the boundary, unless there is one. `attempt` is about to get a long number.
     async fn record_boundary(&self, attempt: u64) {
         let missing = move |queues: &Queues| {
-            if boundary(queues).is_some() {
+            if Boundary::of(queues).is_some() {
                 return None;
             }
             let others = queues.attempts().filter(|other| *other != attempt && *other < LONG.start);
             Some(others.max().unwrap_or(NO_ATTEMPT))
         };
         if let Some(Some(newest)) = self.handle.look(missing).await {
-            self.record(newest << RENEWAL_BITS).await;
+            self.record(Boundary::record(newest)).await;
         }
     }
 
@@ -128,33 +119,28 @@ impl Attempts {
             Outcome::Refused(refusal) => return Err(refusal),
             Outcome::Unknown => return Err(Refusal::Busy),
         }
-        let boundary = self.handle.look(boundary).await.ok_or(Refusal::Busy)?;
-        Ok(if boundary.is_some_and(|boundary| number > boundary) { NO_ATTEMPT } else { number })
+        let boundary = self.handle.look(Boundary::of).await.ok_or(Refusal::Busy)?;
+        let is_beyond = boundary.is_some_and(|boundary| number > boundary.newest_attempt);
+        Ok(if is_beyond { NO_ATTEMPT } else { number })
     }
 
-    async fn record(&self, number: u64) {
-        let nothing = Done { client: Some(RECORDER), number, attempt: NO_ATTEMPT };
+    async fn record(&self, command: Command) {
         // After a failure, the next offer or check tries again.
-        drop(self.handle.write(Command::Done(nothing).encode()).await);
+        drop(self.handle.write(command.encode()).await);
     }
-}
-
-fn boundary(queues: &Queues) -> Option<u64> {
-    queues.last_request(RECORDER).map(|(number, _)| number >> RENEWAL_BITS)
 }
 
 /// Renews the record of the boundary. Ends with the routes.
 async fn maintain(attempts: Weak<Attempts>) {
     while let Some(attempts) = attempts.upgrade() {
-        let record = attempts.handle.look(|queues| queues.last_request(RECORDER)).await.flatten();
-        attempts.has_boundary.store(record.is_some(), Ordering::Relaxed);
+        let boundary = attempts.handle.look(Boundary::of).await.flatten();
+        attempts.has_boundary.store(boundary.is_some(), Ordering::Relaxed);
 
         let log = attempts.handle.status().log;
-        if let Some((number, index)) = record
-            && log.role == Role::Leader
-            && log.applied.0 > index.0 + RENEWAL_ENTRIES
+        if log.role == Role::Leader
+            && let Some(renewal) = boundary.and_then(|boundary| boundary.due_renewal(log.applied))
         {
-            attempts.record(number.saturating_add(1)).await;
+            attempts.record(renewal).await;
         }
         next_tick(CHECK_INTERVAL).await;
     }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use synod_cache_durable::{Down, LinkId, Up};
 use synod_engine::NodeId;
 use synod_net::{Claim, Port};
+use synod_runtime::PeerVersion;
 use synod_tls::Stream;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::Notify;
@@ -42,12 +43,20 @@ pub(super) struct Outbox {
     /// The size of the frames that the task is writing.
     sending_bytes: usize,
     has_frames: Arc<Notify>,
+    /// Whether the link leads to a leader that may run 0.1.6.
+    is_to_0_1_6: bool,
 }
 
 impl Outbox {
     fn new() -> (Self, Arc<Notify>) {
         let has_frames = Arc::new(Notify::new());
-        (Self { frames: Vec::new(), sending_bytes: 0, has_frames: has_frames.clone() }, has_frames)
+        let outbox = Self {
+            frames: Vec::new(),
+            sending_bytes: 0,
+            has_frames: has_frames.clone(),
+            is_to_0_1_6: false,
+        };
+        (outbox, has_frames)
     }
 
     pub(super) fn unsent_bytes(&self) -> usize {
@@ -59,7 +68,16 @@ impl Outbox {
         std::mem::take(&mut self.frames)
     }
 
-    pub(super) fn push(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
+    pub(super) fn push_up(&mut self, message: &Up) {
+        let write = if self.is_to_0_1_6 { Up::write_for_0_1_6 } else { Up::write };
+        self.push(|out| write(message, out));
+    }
+
+    pub(super) fn push_down(&mut self, message: &Down) {
+        self.push(|out| message.write(out));
+    }
+
+    fn push(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
         let start = self.frames.len();
         self.frames.extend([0; 4]);
         write(&mut self.frames);
@@ -87,7 +105,12 @@ struct End {
 
 /// Starts to connect to the leader.
 pub(super) fn open(node: &Arc<Node>, link: LinkId, leader: NodeId) -> Outbox {
-    let (outbox, has_frames) = Outbox::new();
+    let (mut outbox, has_frames) = Outbox::new();
+    // The link has no version of its own, so that of the peers' session counts. Without a session
+    // the older form is safe, because both releases read it.
+    let session = node.log().status().peers.into_iter().find(|peer| peer.node == leader);
+    outbox.is_to_0_1_6 = session.and_then(|peer| peer.version) <= Some(PeerVersion(14));
+
     let end = End { node: node.clone(), link, has_frames, peer: leader, is_gateway: false };
     node.serving().front.spawn(async move {
         let node = &end.node;

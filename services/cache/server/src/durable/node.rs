@@ -258,8 +258,10 @@ impl Node {
                 Output::Open(link, leader) => {
                     drop(inner.links.insert(link, links::open(self, link, leader)));
                 }
-                Output::Up(link, message) => inner.send(link, |out| message.write(out)),
-                Output::Down(link, message) => inner.send(link, |out| message.write(out)),
+                Output::Up(link, message) => inner.send(link, |outbox| outbox.push_up(&message)),
+                Output::Down(link, message) => {
+                    inner.send(link, |outbox| outbox.push_down(&message))
+                }
                 Output::Close(link) => drop(inner.links.remove(&link)),
                 Output::Answer(connection, answer) => {
                     if let Some(client) = inner.waiting.remove(&connection) {
@@ -469,9 +471,9 @@ impl Node {
 }
 
 impl Inner {
-    fn send(&mut self, link: LinkId, write: impl FnOnce(&mut Vec<u8>)) {
+    fn send(&mut self, link: LinkId, push: impl FnOnce(&mut Outbox)) {
         if let Some(outbox) = self.links.get_mut(&link) {
-            outbox.push(write);
+            push(outbox);
         }
     }
 }
