@@ -1,4 +1,4 @@
-//! A replicated map, which builds with the SDK of 0.1.5 and with this one.
+//! A replicated map, which builds with the SDK of 0.1.6 and with this one.
 //!
 //!     synod-sdk-bench ADDRESS,... node ID DIR LOG SNAPSHOT_EVERY     node 4 waits to be added
 //!     synod-sdk-bench ADDRESS,... add ADDRESS

@@ -87,8 +87,9 @@ pub fn metric(page: &str, name: &str) -> Option<u64> {
 pub struct Findings<'a> {
     args: &'a MoveArgs,
     is_json: bool,
-    gaps: Vec<Value>,
-    not_checked: Vec<String>,
+    pub gaps: Vec<Value>,
+    /// The facts that could not be read.
+    pub not_checked: Vec<String>,
     unaccepted: Vec<String>,
     obstacles: Vec<&'static str>,
 }
@@ -163,15 +164,9 @@ impl<'a> Findings<'a> {
     pub fn conclude(self) -> Result<Option<Exit>> {
         let exit = self.decide()?;
         if self.args.check && self.is_json {
-            print_json(&self.as_json());
+            print_json(&json!({ "gaps": self.gaps, "not_checked": self.not_checked }));
         }
         Ok(exit)
-    }
-
-    /// The gaps, and the facts that could not be read.
-    #[must_use]
-    pub fn as_json(&self) -> Value {
-        json!({ "gaps": self.gaps, "not_checked": self.not_checked })
     }
 
     /// Like [`conclude`](Self::conclude), for a caller that prints the JSON itself.

@@ -9,13 +9,13 @@ use axum::routing::post;
 use axum::{Extension, Router};
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use serde_json::{Value, json};
 use synod_io::clock;
 use synod_io::sync::lock;
 use synod_lifecycle::Problem;
 use synod_tls::{Certificate, Mode, Tls};
 
 use crate::callers::{Activity, Client, Login};
+use crate::status::TlsStatus;
 use crate::{RequestContext, Security};
 
 /// Interval between reloads of the TLS files.
@@ -68,17 +68,17 @@ impl Gauges {
 
 impl Security {
     /// The TLS section of `/status`.
-    pub(crate) fn state(&self) -> Option<Value> {
+    pub(crate) fn state(&self) -> Option<TlsStatus> {
         let tls = self.tls()?;
         let mode = if tls.mode() == Mode::Accept { "accept" } else { "require" };
         let revoked = if tls.is_node() { tls.revocation_count() } else { tls.revoked() };
-        Some(json!({
-            "mode": mode,
-            "revoked": revoked,
-            "expires_s": expires_s(tls),
-            "warning": tls.first_to_expire().warning(),
-            "problems": self.problems(tls),
-        }))
+        Some(TlsStatus {
+            expires_s: expires_s(tls),
+            mode: mode.into(),
+            problems: self.problems(tls),
+            revoked,
+            warning: tls.first_to_expire().warning(),
+        })
     }
 
     fn problems(&self, tls: &Tls) -> Vec<Problem> {

@@ -15,9 +15,9 @@ use synod_tls::Connector;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use crate::pages::Member;
 use crate::ports::AnnouncedPort;
 use crate::services::Services;
+use crate::status::Member;
 
 /// Long enough for TCP to repeat one lost handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -118,15 +118,11 @@ async fn probe_member(Member { node, client, http, .. }: Member) -> Vec<Unreacha
 
 /// The ports that the node at `address` lists in its own entry of `/members`.
 async fn announced_at(address: &str) -> Option<Vec<AnnouncedPort>> {
-    #[derive(Deserialize)]
-    struct Entry {
-        ports: Option<Vec<AnnouncedPort>>,
-    }
-
     let client = Client::new(Connector::current(), Timeouts::new(CONNECT_TIMEOUT, CONNECT_TIMEOUT));
     let response = client.send(address, &Request::get("/members")).await.ok()?;
     let page = response.bytes(MAX_PAGE_BYTES).await.ok()?;
-    serde_json::from_slice::<Vec<Entry>>(&page).ok()?.into_iter().find_map(|entry| entry.ports)
+    let members: Vec<Member> = serde_json::from_slice(&page).ok()?;
+    Some(members.into_iter().flat_map(|member| member.ports).collect())
 }
 
 async fn probe(member: Option<u64>, port: AnnouncedPort) -> Option<Unreachable> {

@@ -83,6 +83,7 @@ mod sessions;
 mod shared_routes;
 mod slots;
 mod standalone;
+pub mod status;
 #[cfg(test)]
 mod tests;
 mod upgrade;

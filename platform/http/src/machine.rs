@@ -11,7 +11,8 @@ use synod_io::clock::{self, History};
 use synod_net::http::{Client, Request, Timeouts};
 use synod_tls::Connector;
 
-use crate::pages::{Member, json};
+use crate::pages::json;
+use crate::status::Member;
 
 const TIMEOUTS: Timeouts = Timeouts::new(Duration::from_secs(2), Duration::from_secs(5));
 const MAX_ANSWER_BYTES: usize = 64 << 10;

@@ -12,23 +12,19 @@
 //! | `/health/connections` | the ports of other members that this node cannot reach, as JSON |
 //! | `/health/addresses` | the ports that this node publishes to clients, as JSON |
 
-use std::collections::BTreeMap;
-
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Router};
 use serde::Serialize;
-use serde_json::{Map, Value};
-use synod_consensus::Status;
 use synod_runtime::{Disk, NodeStatus, Unfit};
 
 use crate::connections::{ports_for_clients, probe_connections};
 use crate::http::HttpServer;
 use crate::metrics::Sample;
-use crate::ports::AnnouncedPort;
 use crate::readiness::Unready;
+use crate::status::{Log, Member, Peer, ServiceStatus, Status};
 use crate::{Caller, Hosted, founding};
 
 pub(crate) fn routes(server: &HttpServer) -> Router {
@@ -104,104 +100,6 @@ async fn metrics(State(server): State<HttpServer>, headers: HeaderMap) -> Respon
     server.metrics_page(&headers).await
 }
 
-/// The `/status` document. The log fields describe the first service; `ready` and `reason` cover
-/// all.
-#[derive(Serialize)]
-struct Document {
-    cluster: String,
-    founding: Option<String>,
-    node: u64,
-    incarnation: String,
-    #[serde(flatten)]
-    log: Log,
-    ready: bool,
-    /// The reason why the node is not ready.
-    reason: Option<String>,
-    disk: &'static str,
-    peers: Vec<Peer>,
-    #[serde(flatten)]
-    state: Map<String, Value>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    tls: Option<Value>,
-    /// Whether the node serves strangers.
-    insecure: bool,
-    /// Services whose data a restore has not written back yet.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    unrestored: Vec<String>,
-    /// The backup from which the node's directory was created.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    restored_from: Option<String>,
-    pid: u32,
-    version: &'static str,
-    uptime_ms: u64,
-    services: BTreeMap<String, ServiceStatus>,
-}
-
-/// The status of one service.
-#[derive(Serialize)]
-struct ServiceStatus {
-    #[serde(flatten)]
-    log: Log,
-    ready: bool,
-    reason: Option<String>,
-    #[serde(flatten)]
-    state: Map<String, Value>,
-}
-
-#[derive(Serialize)]
-struct Log {
-    role: String,
-    leader: Option<u64>,
-    term: u64,
-    last: u64,
-    commit: u64,
-    applied: u64,
-    snapshot: u64,
-    voters: Vec<u64>,
-}
-
-#[derive(Serialize)]
-struct Peer {
-    node: u64,
-    connected: bool,
-    /// The negotiated version of the peer protocol.
-    version: Option<u16>,
-    /// Whether two processes run as this node, because its directory was copied.
-    doubled: bool,
-}
-
-/// A member as in `synod members list`, with its leadership and HTTP address.
-#[derive(Serialize)]
-pub(crate) struct Member {
-    pub(crate) node: u64,
-    seat: &'static str,
-    priority: u8,
-    leads: bool,
-    pub(crate) peer: Option<String>,
-    pub(crate) client: Option<String>,
-    pub(crate) http: Option<String>,
-    /// The ports of services. A node knows only its own.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) ports: Vec<AnnouncedPort>,
-    hidden: bool,
-    incarnation: Option<String>,
-}
-
-impl Log {
-    fn of(status: &Status) -> Self {
-        Self {
-            role: status.role.to_string(),
-            leader: status.leader.map(|node| node.0),
-            term: status.epoch.0,
-            last: status.last.0,
-            commit: status.commit.0,
-            applied: status.applied.0,
-            snapshot: status.snapshot.0,
-            voters: status.members.quorum().iter().map(|node| node.0).collect(),
-        }
-    }
-}
-
 async fn status(State(server): State<HttpServer>) -> Response {
     let why = server.check_readiness().await;
     let first = &server.services.first().service;
@@ -219,7 +117,7 @@ async fn status(State(server): State<HttpServer>) -> Response {
         };
         (service.name().to_owned(), own)
     });
-    json(&Document {
+    json(&Status {
         cluster: format!("{:016x}", server.common.cluster.0),
         founding: server.founding_name(),
         node: server.common.node.0,
@@ -228,15 +126,15 @@ async fn status(State(server): State<HttpServer>) -> Response {
         ready: why.is_none(),
         reason: why,
         disk: match disk {
-            Disk::Ample => "ample",
-            Disk::Low => "low",
+            Disk::Ample => "ample".into(),
+            Disk::Low => "low".into(),
         },
         peers: peers
             .iter()
             .map(|peer| Peer {
                 node: peer.node.0,
                 connected: peer.version.is_some(),
-                version: peer.version.map(|version| version.0),
+                version: peer.version,
                 doubled: twins.contains(&peer.node),
             })
             .collect(),
@@ -246,7 +144,7 @@ async fn status(State(server): State<HttpServer>) -> Response {
         unrestored: Vec::from_iter(unrestored.clone()),
         restored_from: server.common.backups.restored_from(),
         pid: std::process::id(),
-        version: env!("CARGO_PKG_VERSION"),
+        version: env!("CARGO_PKG_VERSION").into(),
         uptime_ms: server.common.started.elapsed().as_millis() as u64,
         services: own.collect(),
     })
@@ -265,7 +163,7 @@ pub(crate) fn list_members(server: &HttpServer) -> Vec<Member> {
         let hidden = contact.is_some_and(|contact| !contact.serves_clients());
         Member {
             node: member.node.0,
-            seat: member.seat.name(),
+            seat: member.seat.name().into(),
             priority: member.priority,
             leads: log.leader == Some(member.node),
             peer: contact.map(|contact| contact.address.clone()).or(located.peer),

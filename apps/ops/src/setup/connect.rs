@@ -8,7 +8,7 @@ use clap::Args;
 use futures_util::future::select_ok;
 use serde_json::json;
 use synod_auth_server::folder::{CA, Folder};
-use synod_auth_server::wire::{Directory, Join, token_id};
+use synod_auth_server::wire::{Directory, Join, Me, token_id};
 use synod_cli::exit::{Exit, Result};
 use synod_cli::output::print_json;
 use synod_cli::{block_on, hosting, outln};
@@ -72,16 +72,13 @@ pub(crate) async fn run(args: ConnectArgs) -> Result<Exit> {
     let nodes =
         Nodes::new(cluster.nodes.into_iter().map(|node| node.client).collect(), TIMEOUT, args.json);
     let directory: Directory = nodes.ask("directory", "null").await?;
-    let me: serde_json::Value = nodes.ask("me", "").await?;
+    let Me { user, .. } = nodes.ask("me", "").await?;
 
     store(&home, &directory, relative_to(&home.folder, tls))?;
     if args.json {
-        print_json(&json!({ "user": me["user"], "cluster_file": home.cluster_file() }));
+        print_json(&json!({ "user": user, "cluster_file": home.cluster_file() }));
     } else {
-        outln!(
-            "Your commands now reach the cluster as {}.",
-            me["user"].as_str().unwrap_or_default()
-        );
+        outln!("Your commands now reach the cluster as {}.", user.unwrap_or_default());
         home.note_cluster_file();
     }
     Ok(Exit::Done)

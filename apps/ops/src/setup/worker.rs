@@ -23,7 +23,7 @@ use synod_tls::address::host;
 use synod_tls::{Connector, Files, Tls};
 use tokio::time::{Instant, sleep};
 
-use super::admission::{Verified, rejected};
+use super::admission::Verified;
 use super::enrol::{admit_machine, store, verify};
 use super::home::{Home, WORKER_FILE, check_same};
 use super::join::JoinArgs;

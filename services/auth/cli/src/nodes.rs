@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Args;
 use futures_util::future::join_all;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use synod_auth_server::wire::Access;
@@ -15,6 +14,7 @@ use synod_cli::output::print_json;
 use synod_cli::target::ClusterArgs;
 use synod_cli::{note, outln};
 use synod_cluster::config::Node;
+use synod_http::status::Member;
 use synod_net::http::{Client, Request, Timeouts};
 use synod_net::{Error, Failover, Outcome, Retry};
 use synod_rights::{Command, Response};
@@ -100,13 +100,7 @@ impl Nodes {
 
     /// All members that have an HTTP address. The user may have named only one.
     pub(crate) async fn members(&self) -> Self {
-        #[derive(Deserialize)]
-        struct Listed {
-            http: Option<String>,
-            client: Option<String>,
-            seat: String,
-        }
-        let answers = self.get_each::<Vec<Listed>>("/members").await;
+        let answers = self.get_each::<Vec<Member>>("/members").await;
         let listed = answers.into_iter().filter_map(|(_, answer)| answer.ok()).max_by_key(Vec::len);
         let listed = listed.into_iter().flatten().filter(|member| member.seat != "arbiter");
         let mut addresses =

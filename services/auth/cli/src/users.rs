@@ -7,6 +7,7 @@ use humantime::{format_rfc3339_seconds, parse_duration};
 use serde::Deserialize;
 use serde_json::json;
 use synod_auth_server::secrets::{digest_of, random, token};
+use synod_auth_server::wire::Me;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{print_json, table};
 use synod_cli::{note, outln};
@@ -252,17 +253,12 @@ async fn store(
 }
 
 async fn me(nodes: &Nodes) -> Result<()> {
-    #[derive(Deserialize)]
-    struct Me {
-        user: Option<String>,
-        permissions: Vec<Permission>,
-    }
-    let Me { user, permissions } = nodes.ask("me", "").await?;
+    let me: Me = nodes.ask("me", "").await?;
     if nodes.json {
-        print_json(&json!({ "user": user, "permissions": permissions }));
+        print_json(&json!(me));
     } else {
-        outln!("{}", user.as_deref().unwrap_or("anybody: this node accepts plain connections"));
-        permissions.iter().for_each(|permission| outln!("  {permission}"));
+        outln!("{}", me.user.as_deref().unwrap_or("anybody: this node accepts plain connections"));
+        me.permissions.iter().for_each(|permission| outln!("  {permission}"));
     }
     Ok(())
 }

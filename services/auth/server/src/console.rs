@@ -11,6 +11,7 @@ use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, post};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_http::{Page, refuse};
 use synod_io::task::spawn_blocking;
@@ -20,31 +21,36 @@ use crate::secrets;
 
 pub(crate) const PAGE: Page = Page::new("Users", include_str!("page.js"));
 
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum SecretRequest {
+    Token,
+    Password(String),
+}
+
 /// Answers `{"password": TEXT}` with its hash, and `"token"` with a new token and its digest.
 pub(crate) fn secret_route() -> MethodRouter {
     post(make_secret).with_state(Arc::new(Semaphore::new(1)))
 }
 
 async fn make_secret(State(hashing): State<Arc<Semaphore>>, body: Bytes) -> Response {
-    let request: Value = serde_json::from_slice(&body).unwrap_or_default();
-    if request == "token" {
-        let token = secrets::token();
-        return respond(&json!({ "digest": secrets::digest_of(&token), "token": token }));
-    }
-    let fields = request.as_object().filter(|fields| fields.len() == 1);
-    let Some(password) = fields.and_then(|fields| fields.get("password")?.as_str()) else {
-        return refuse(
-            StatusCode::BAD_REQUEST,
-            r#"the body must be "token" or {"password": TEXT}"#,
-        );
+    let password = match serde_json::from_slice(&body) {
+        Ok(SecretRequest::Password(password)) => password,
+        Ok(SecretRequest::Token) => {
+            let token = secrets::token();
+            return respond(&json!({ "digest": secrets::digest_of(&token), "token": token }));
+        }
+        Err(_) => {
+            let why = r#"the body must be "token" or {"password": TEXT}"#;
+            return refuse(StatusCode::BAD_REQUEST, why);
+        }
     };
-    if let Some(why) = secrets::objection_to(password) {
+    if let Some(why) = secrets::objection_to(&password) {
         return refuse(StatusCode::BAD_REQUEST, format!("{why}; nothing was changed"));
     }
 
     // Each hash takes 19 MiB, so they are made one at a time.
     let turn = hashing.acquire_owned().await;
-    let password = password.to_owned();
     let hash = spawn_blocking(move || {
         let _turn = turn;
         secrets::keep(&password)

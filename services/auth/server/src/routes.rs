@@ -126,7 +126,10 @@ async fn me(
         keeper.apply().await;
     }
     caller.refresh();
-    let me = json!({ "user": caller.name(), "permissions": caller.permissions() });
+    let me = json!(crate::wire::Me {
+        user: caller.name().map(Into::into),
+        permissions: caller.permissions()
+    });
     ([(CONTENT_TYPE, "application/json")], format!("{me}\n")).into_response()
 }
 

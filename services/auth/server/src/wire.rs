@@ -1,4 +1,4 @@
-//! The JSON bodies of the routes for joining and for `synod access`.
+//! The JSON bodies of the routes for joining, for `synod access` and of `/auth/me`.
 
 #![allow(missing_docs, reason = "each type says what its fields are for")]
 
@@ -8,8 +8,8 @@ use ring::hmac;
 use serde::{Deserialize, Serialize};
 use synod_cluster::config::Member;
 use synod_engines::EngineName;
-use synod_rights::Digest;
 use synod_rights::trust::{Holder, Invitation, Role, Roster};
+use synod_rights::{Digest, Permission};
 
 use crate::secrets::digest_of;
 
@@ -98,6 +98,14 @@ pub struct Directory {
     pub roster: Option<Roster>,
     /// Beside a roster, the node's [`TASK_SETTINGS`].
     pub task_settings: String,
+}
+
+/// The answer of `/auth/me`.
+#[derive(Serialize, Deserialize)]
+pub struct Me {
+    /// `None` for a caller without a login, at a node that accepts plain connections.
+    pub user: Option<String>,
+    pub permissions: Vec<Permission>,
 }
 
 /// The request of `/auth/access`.

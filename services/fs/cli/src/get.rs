@@ -15,6 +15,8 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, symlink};
 use std::path::PathBuf;
 
 use indicatif::ProgressBar;
+use serde::Serialize;
+use serde_json::json;
 use synod_cli::exit::{Failure, Result};
 use synod_cli::note;
 use synod_fs_client::inode::Kind;
@@ -29,11 +31,20 @@ use crate::args::CopyArgs;
 use crate::entry::{self, in_words};
 use crate::pattern::{expand, for_each};
 use crate::plan::{
-    Item, NEEDS_DIRECTORY, NEEDS_FORCE, NEEDS_RECURSIVE, NOT_A_FILE, Plan, SAME_NAME, refuse,
+    Copied, Item, NEEDS_DIRECTORY, NEEDS_FORCE, NEEDS_RECURSIVE, NOT_A_FILE, Plan, SAME_NAME,
+    refuse,
 };
 use crate::show::{done, one_line};
 use crate::stream::{blocking, cat};
 use crate::times::Times;
+
+/// The result of `get`.
+#[derive(Serialize)]
+struct Downloaded {
+    #[serde(flatten)]
+    copied: Copied,
+    local: String,
+}
 
 /// Maximum number of files in the final error. Every file is also named when it fails.
 const MAX_NAMED: usize = 20;
@@ -83,7 +94,7 @@ pub(crate) async fn get(
             failure => failure,
         }
     });
-    let mut summary = copied.await?;
+    let copied = copied.await?;
     for item in &plan.symlinks {
         make_symlink(item).about(item.local.display())?;
     }
@@ -95,11 +106,10 @@ pub(crate) async fn get(
         keep_times(item, &item.local);
         warn(item, set_directory_mode(item, 0));
     }
-    summary["local"] = to.to_string_lossy().into();
     let mut failed = failed.into_inner();
     failed.sort_by(|a, b| a.0.cmp(&b.0));
     let Some(&(_, exit)) = failed.first() else {
-        done(json, &summary);
+        done(json, &json!(Downloaded { copied, local: to.to_string_lossy().into() }));
         return Ok(());
     };
     let names: Vec<_> = failed.iter().take(MAX_NAMED).map(|(name, _)| name.as_str()).collect();

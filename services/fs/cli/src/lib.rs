@@ -42,7 +42,6 @@ use std::io;
 
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::output::confirm;
 use synod_cli::target::Target;
 use synod_cli::{LogFormat, block_on, hosting, note};
 use synod_fs_client::{Attribute, Change, Client, Error, Options, Path, Refusal};
@@ -109,11 +108,8 @@ async fn dispatch(client: &Client, command: Command, json: bool) -> Result<Exit>
             if !local.iter().all(|source| source.is_dir()) {
                 path.check_for_file(client).await?;
             }
-            let summary = put::put(client, local, path.path, flags, layout.into()).await?;
-            match summary["path"].as_str() {
-                Some(path) if !json => confirm(format_args!("written to {}", show::one_line(path))),
-                _ => done(json, &summary),
-            }
+            let uploaded = put::put(client, local, path.path, flags, layout.into()).await?;
+            uploaded.print(json);
         }
         Command::Get { path, local, flags, no_sync } => {
             get::get(client, path, local, flags, !no_sync, json).await?;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::{ProgressBar, ProgressStyle};
-use serde_json::{Value, json};
+use serde::Serialize;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
 use synod_fs_client::Path;
@@ -50,12 +50,21 @@ pub(crate) struct Plan {
     pub(crate) symlinks: Vec<Item>,
 }
 
+/// The totals of a plan that has run.
+#[derive(Serialize)]
+pub(crate) struct Copied {
+    files: usize,
+    directories: usize,
+    symlinks: usize,
+    bytes: u64,
+}
+
 impl Plan {
-    /// Copies each file, until one fails or the user interrupts. Returns a summary for JSON output.
+    /// Copies each file, until one fails or the user interrupts.
     pub(crate) async fn run(
         &self,
         copy: impl AsyncFn(&Item, &ProgressBar) -> Result<()>,
-    ) -> Result<Value> {
+    ) -> Result<Copied> {
         let style = ProgressStyle::with_template("{bar:40} {bytes}/{total_bytes}, {bytes_per_sec}");
         let total = self.files.iter().fold(0, |sum, file| file.bytes.saturating_add(sum));
         let progress = ProgressBar::new(total).with_style(style.expect("the template is valid"));
@@ -69,9 +78,7 @@ impl Plan {
         copied?;
         let [files, directories, symlinks] =
             [&self.files, &self.directories, &self.symlinks].map(Vec::len);
-        Ok(
-            json!({ "files": files, "directories": directories, "symlinks": symlinks, "bytes": bytes }),
-        )
+        Ok(Copied { files, directories, symlinks, bytes })
     }
 }
 

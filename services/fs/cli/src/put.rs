@@ -12,9 +12,11 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::json;
 use synod_cli::exit::Result;
 use synod_cli::note;
+use synod_cli::output::{confirm, print_json};
 use synod_fs_client::inode::{Kind, Make, Owner, Stat, Update};
 use synod_fs_client::{
     Access, Change, Client, Error, Layout, Path, Refusal, check_visible, staging,
@@ -24,7 +26,9 @@ use tokio::time::timeout;
 
 use crate::args::CopyArgs;
 use crate::draft::{self, CLEANUP};
-use crate::plan::{Item, NEEDS_DIRECTORY, NEEDS_RECURSIVE, PARALLEL, Plan, SAME_NAME, refuse};
+use crate::plan::{
+    Copied, Item, NEEDS_DIRECTORY, NEEDS_RECURSIVE, PARALLEL, Plan, SAME_NAME, refuse,
+};
 use crate::resume::{self, Existing};
 use crate::show::one_line;
 use crate::stream::{blocking, upload};
@@ -41,14 +45,34 @@ struct Roots {
     marker: Option<Path>,
 }
 
-/// Returns a summary for JSON output. After a failure, only complete files and their directories remain.
+/// The result of `put`.
+#[derive(Serialize)]
+pub(crate) struct Uploaded {
+    #[serde(flatten)]
+    copied: Copied,
+    path: Path,
+    /// The number of files that an earlier run has finished.
+    skipped: usize,
+}
+
+impl Uploaded {
+    pub(crate) fn print(&self, json: bool) {
+        if json {
+            print_json(&json!(self));
+        } else {
+            confirm(format_args!("written to {}", crate::show::one_line(self.path.as_str())));
+        }
+    }
+}
+
+/// After a failure, only complete files and their directories remain.
 pub(crate) async fn put(
     client: &Client,
     sources: Vec<PathBuf>,
     to: Path,
     flags: CopyArgs,
     layout: Layout,
-) -> Result<Value> {
+) -> Result<Uploaded> {
     let Roots { pairs, marker } = destinations(client, sources, &to).await?;
     let roots: Vec<Path> = pairs.iter().map(|(_, path)| path.clone()).collect();
     let path = if let [path] = &roots[..] { path.clone() } else { to };
@@ -93,11 +117,10 @@ pub(crate) async fn put(
     if copied.is_err() {
         clean_up(client, &created, marker.as_ref()).await;
     }
-    let mut summary = copied?;
+    let copied = copied?;
     plan.directories.retain(is_copy);
     finish_directories(client, &plan.directories, &existing, marker.as_ref()).await?;
-    (summary["path"], summary["skipped"]) = (json!(path), json!(skipped));
-    Ok(summary)
+    Ok(Uploaded { copied, path, skipped })
 }
 
 /// Pairs each source with its path. As with `cp`, a directory means the entry of the source's name in it.
@@ -193,7 +216,7 @@ async fn upload_files(
     existing: &Existing,
     flags: CopyArgs,
     layout: Layout,
-) -> Result<Value> {
+) -> Result<Copied> {
     let (unfinished, creating) = (RefCell::new(BTreeSet::new()), Arc::new(RwLock::new(())));
     let pieces = if plan.files.len() == 1 { OVERLAPPING_PIECES } else { 1 };
     let copied = plan.run(async |item @ Item { local, path, times, .. }, progress| {

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use serde_json::Value;
 use synod_client::Nodes;
 use synod_consensus::Role;
 use synod_engine::NodeId;
+use synod_http::status::Status;
 use synod_net::http::{Client, Request, Timeouts};
 use synod_tls::Connector;
 
@@ -46,14 +46,11 @@ async fn gaps(nodes: &Nodes, timeout: Duration) -> Gaps {
         let Ok(report) = &node.report else { continue };
         let status = async {
             let response = client.send(&node.address, &Request::get("/status")).await.ok()?;
-            serde_json::from_slice::<Value>(&response.bytes(MAX_STATUS_BYTES).await.ok()?).ok()
+            serde_json::from_slice::<Status>(&response.bytes(MAX_STATUS_BYTES).await.ok()?).ok()
         };
-        let status = status.await.unwrap_or_default();
-        let peers = status["peers"].as_array().into_iter().flatten();
-        let cut_off = peers.filter(|peer| peer["connected"] == false);
-        gaps.extend(
-            cut_off.filter_map(|peer| Some((report.log.node, NodeId(peer["node"].as_u64()?)))),
-        );
+        let Some(status) = status.await else { continue };
+        let cut_off = status.peers.iter().filter(|peer| !peer.connected);
+        gaps.extend(cut_off.map(|peer| (report.log.node, NodeId(peer.node))));
     }
     gaps
 }

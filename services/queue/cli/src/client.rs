@@ -6,14 +6,15 @@ use std::fmt::Debug;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::target::ClusterArgs;
 use synod_io::random;
 use synod_net::http::{self, Request, StatusCode, Timeouts};
 use synod_net::{Error, Failover, Outcome, Retry};
-use synod_queue_core::{Answer, Name, Response};
+use synod_queue_core::{Action, Answer, Name, Question, Response};
 use synod_tls::Connector;
 
 /// Maximum size of a task's description that is read from standard input.
@@ -23,25 +24,60 @@ const MAX_RESPONSE_BYTES: usize = 8 * MAX_WORK_BYTES;
 /// Pause after all nodes have failed once.
 pub(super) const PAUSE: Duration = Duration::from_millis(100);
 /// The route that lists the queues. Those of each queue are below it.
-pub(super) const NAMED: &str = "/queue/named";
+const NAMED: &str = "/queue/named";
+
+/// The body of a request to one queue.
+#[derive(Default, Serialize)]
+pub(super) struct Body {
+    /// The fields of the [`Action`] or the [`Question`].
+    #[serde(flatten)]
+    fields: Map<String, Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    client: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    number: Option<u64>,
+    /// Time for which a node may hold a `take`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) wait_ms: Option<u64>,
+}
+
+impl Body {
+    /// Returns the verb of the route, and the body.
+    pub(super) fn of_question(question: &Question) -> (String, Self) {
+        Self::split(json!(question))
+    }
+
+    /// Returns the verb of the route, and the body.
+    pub(super) fn of_action(action: &Action, client: Option<u64>, number: u64) -> (String, Self) {
+        let (verb, body) = Self::split(json!(action));
+        (verb, Self { client, number: Some(number), ..body })
+    }
+
+    fn split(variant: Value) -> (String, Self) {
+        if let Value::Object(tagged) = variant
+            && let Some((verb, Value::Object(fields))) = tagged.into_iter().next()
+        {
+            return (verb, Self { fields, ..Self::default() });
+        }
+        unreachable!("each variant has named fields")
+    }
+}
 
 /// A request, which can be sent repeatedly.
 pub(super) struct Call {
     path: String,
-    body: Value,
-    /// Time for which a node may hold the request.
-    wait: Duration,
+    body: Body,
 }
 
 impl Call {
-    pub(super) fn new(path: String, body: Value) -> Self {
-        Self { path, body, wait: Duration::ZERO }
+    pub(super) fn list_queues() -> Self {
+        Self { path: NAMED.into(), body: Body::default() }
     }
 
     /// Lets a node wait this long for a task.
     pub(super) fn waiting(mut self, wait: Duration) -> Self {
-        self.body["wait_ms"] = json!(millis(wait));
-        Self { wait, ..self }
+        self.body.wait_ms = Some(millis(wait));
+        self
     }
 
     /// Converts the error of a request that changes the queue.
@@ -76,16 +112,20 @@ impl Client {
     }
 
     /// Builds a request that changes nothing.
-    pub(super) fn question(&self, verb: &str, body: Value) -> Call {
-        Call::new(format!("{NAMED}/{}/{verb}", self.queue), body)
+    pub(super) fn question(&self, question: &Question) -> Call {
+        let (verb, body) = Body::of_question(question);
+        Call { path: self.path_of(&verb), body }
     }
 
     /// Builds the next request that changes the queue.
-    pub(super) fn change(&mut self, verb: &str, mut body: Value) -> Call {
+    pub(super) fn change(&mut self, action: &Action) -> Call {
         self.number += 1;
-        body["client"] = json!(self.id);
-        body["number"] = json!(self.number);
-        self.question(verb, body)
+        let (verb, body) = Body::of_action(action, Some(self.id), self.number);
+        Call { path: self.path_of(&verb), body }
+    }
+
+    fn path_of(&self, verb: &str) -> String {
+        format!("{NAMED}/{}/{verb}", self.queue)
     }
 
     pub(super) async fn write(&self, call: &Call) -> Result<Response> {
@@ -102,10 +142,11 @@ impl Client {
         call: &Call,
         timeout: Duration,
     ) -> std::result::Result<T, Error> {
+        let wait = Duration::from_millis(call.body.wait_ms.unwrap_or(0));
         // A node that hangs gets half of the time, so that another can still be asked.
-        let timeouts = Timeouts::new(timeout / 4, call.wait + timeout / 2);
+        let timeouts = Timeouts::new(timeout / 4, wait + timeout / 2);
         let client = &http::Client::new(Connector::current(), timeouts);
-        let request = &Request::post_json(call.path.clone(), call.body.to_string());
+        let request = &Request::post_json(call.path.clone(), json!(call.body).to_string());
         let denial = &OnceLock::new();
         let attempt = |address: String| async move {
             let response = client.send(&address, request).await?;
@@ -125,7 +166,7 @@ impl Client {
                 Error::new(Outcome::Unknown, &address, format!("invalid response: {error}"))
             })
         };
-        let retry = Retry::within(call.wait + timeout, PAUSE).repeatable(true);
+        let retry = Retry::within(wait + timeout, PAUSE).repeatable(true);
         self.nodes.run(retry, attempt).await.map_err(|error| match denial.get() {
             // The end of a user's access interrupts a request, and only the retry is plainly denied.
             Some(denial) => Error::new(error.outcome, &denial.address, &denial.reason),

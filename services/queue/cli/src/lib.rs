@@ -8,7 +8,9 @@ use synod_cli::listing::EscapeArgs;
 use synod_cli::output::print_json;
 use synod_cli::target::ClusterArgs;
 use synod_cli::{input, outln};
-use synod_queue_core::{Answer, MAX_QUEUES, MAX_TASKS, Name, Response, State};
+use synod_queue_core::{
+    Action, Answer, Failed, MAX_QUEUES, MAX_TASKS, Name, Question, Response, State,
+};
 
 use args::{Command, ListArgs, MaxAttempts, QueueArgs};
 use client::{Client, MAX_WORK_BYTES, millis, unexpected};
@@ -72,7 +74,7 @@ async fn dispatch(cluster: &ClusterArgs, queue: Option<Name>, command: Command) 
 type Printed = (String, Value);
 
 async fn push(mut client: Client, work: &str, delay: Duration) -> Result<Printed> {
-    let push = client.change("push", json!({ "work": work, "delay_ms": millis(delay) }));
+    let push = client.change(&Action::Push { work: work.into(), delay_ms: millis(delay) });
     match client.write(&push).await? {
         Response::Pushed(task) => Ok((format!("task {task}"), json!({ "task": task }))),
         Response::Full => Err(full()),
@@ -90,7 +92,7 @@ async fn take(
     let begin = Instant::now();
     let offer = loop {
         let poll = wait.saturating_sub(begin.elapsed()).min(POLL);
-        let take = client.change("take", json!({ "silence_ms": millis(silence) }));
+        let take = client.change(&Action::Take { silence_ms: millis(silence) });
         match client.write(&take.waiting(poll)).await? {
             Response::Offered(offer) => break offer,
             Response::Empty if begin.elapsed() < wait => {}
@@ -108,7 +110,7 @@ async fn take(
 }
 
 async fn working(client: &Client, attempt: u64) -> Result<Printed> {
-    let working = client.question("working", json!({ "attempt": attempt }));
+    let working = client.question(&Question::Working { attempt });
     match client.read(&working).await? {
         Answer::GoOn => Ok(("extended".into(), json!({ "attempt": attempt, "state": "working" }))),
         Answer::Stop => Err(ended(client, attempt)),
@@ -117,7 +119,7 @@ async fn working(client: &Client, attempt: u64) -> Result<Printed> {
 }
 
 async fn done(mut client: Client, attempt: u64) -> Result<Printed> {
-    let done = client.change("done", json!({ "attempt": attempt }));
+    let done = client.change(&Action::Done { attempt });
     match client.write(&done).await? {
         Response::Done => Ok(("done".into(), json!({ "attempt": attempt, "state": "done" }))),
         Response::Over => Err(ended(&client, attempt)),
@@ -131,8 +133,13 @@ async fn fail(
     delay: Duration,
     reason: Option<String>,
 ) -> Result<Printed> {
-    let body = json!({ "attempt": attempt, "delay_ms": millis(delay), "reason": reason });
-    let fail = client.change("fail", body);
+    let failed = Failed {
+        attempt,
+        delay_ms: millis(delay),
+        reason: reason.map(Into::into),
+        uncounted: false,
+    };
+    let fail = client.change(&Action::Fail(failed));
     match client.write(&fail).await? {
         Response::Failed(state) => {
             Ok((state.name().into(), json!({ "attempt": attempt, "state": state })))
@@ -143,7 +150,7 @@ async fn fail(
 }
 
 async fn limit(mut client: Client, MaxAttempts(attempts): MaxAttempts) -> Result<Printed> {
-    let limit = client.change("limit", json!({ "max_attempts": attempts }));
+    let limit = client.change(&Action::Limit { max_attempts: attempts });
     let text = attempts.map_or("no limit".into(), |limit| format!("attempts limited to {limit}"));
     match client.write(&limit).await? {
         Response::Limited => Ok((text, json!({ "name": client.queue, "max_attempts": attempts }))),
@@ -153,7 +160,7 @@ async fn limit(mut client: Client, MaxAttempts(attempts): MaxAttempts) -> Result
 }
 
 async fn retry(mut client: Client, task: Option<u64>) -> Result<Printed> {
-    let retry = client.change("retry", json!({ "task": task }));
+    let retry = client.change(&Action::Retry { task });
     match (client.write(&retry).await?, task) {
         (Response::Retried(0), Some(task)) => Err(no_task(&client, Some(State::Dead), task)),
         (Response::Retried(tasks), _) => {
@@ -164,7 +171,7 @@ async fn retry(mut client: Client, task: Option<u64>) -> Result<Printed> {
 }
 
 async fn purge(mut client: Client, task: Option<u64>, state: Option<State>) -> Result<Printed> {
-    let purge = client.change("purge", json!({ "task": task, "state": state }));
+    let purge = client.change(&Action::Purge { state, task });
     match (client.write(&purge).await?, task) {
         (Response::Purged(0), Some(task)) => Err(no_task(&client, state, task)),
         (Response::Purged(tasks), _) => Ok((format!("{tasks} purged"), json!({ "purged": tasks }))),

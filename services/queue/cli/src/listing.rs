@@ -1,13 +1,15 @@
 //! `synod queue status` and `synod queue list`.
 
+use std::num::NonZeroUsize;
+
 use serde_json::{Value, json};
 use synod_cli::exit::Result;
 use synod_cli::output::{print_json, table};
 use synod_cli::{note, outln};
-use synod_queue_core::{Answer, Listed, Summary};
+use synod_queue_core::{Answer, Listed, Question, Summary};
 
 use super::args::ListArgs;
-use super::client::{Call, Client, NAMED, unexpected};
+use super::client::{Call, Client, unexpected};
 
 /// The default of `--limit`.
 const LIMIT: usize = 100;
@@ -15,7 +17,7 @@ const LIMIT: usize = 100;
 const MAX_CELL_CHARS: usize = 80;
 
 pub(super) async fn status(client: &Client, json: bool) -> Result<()> {
-    let summary = match client.read(&client.question("status", json!({}))).await? {
+    let summary = match client.read(&client.question(&Question::Status {})).await? {
         Answer::Status(summary) => summary,
         other => return Err(unexpected(other)),
     };
@@ -31,7 +33,7 @@ pub(super) async fn status(client: &Client, json: bool) -> Result<()> {
 }
 
 pub(super) async fn queues(client: &Client, json: bool) -> Result<()> {
-    let queues = match client.read(&Call::new(NAMED.into(), Value::Null)).await? {
+    let queues = match client.read(&Call::list_queues()).await? {
         Answer::Queues(queues) => queues,
         other => return Err(unexpected(other)),
     };
@@ -56,9 +58,10 @@ pub(super) async fn tasks(client: &Client, args: &ListArgs, json: bool) -> Resul
     let mut after = args.after.unwrap_or(0);
     let mut has_more = true;
     while has_more && remaining > 0 {
-        let body = json!({ "state": args.only.state(), "after": after, "limit": remaining });
+        let page =
+            Question::List { state: args.only.state(), after, limit: NonZeroUsize::new(remaining) };
         let tasks;
-        (tasks, has_more) = match client.read(&client.question("list", body)).await? {
+        (tasks, has_more) = match client.read(&client.question(&page)).await? {
             Answer::Page { tasks, more } => (tasks, more),
             other => return Err(unexpected(other)),
         };

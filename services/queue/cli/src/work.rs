@@ -12,7 +12,7 @@ use synod_cli::note;
 use synod_cli::output::{confirm, print_json};
 use synod_io::process::{Signal, describe_exit, is_executable};
 use synod_net::Outcome;
-use synod_queue_core::{Answer, Failed, Offer, Response};
+use synod_queue_core::{Action, Answer, Failed, Offer, Question, Response};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
@@ -110,8 +110,8 @@ impl Worker {
         while !self.is_stopping() {
             let asked = Instant::now();
             let poll = deadline.map_or(POLL, |deadline| POLL.min(deadline - asked));
-            let body = json!({ "silence_ms": millis(self.args.silence) });
-            let take = self.client.change("take", body).waiting(poll);
+            let take = Action::Take { silence_ms: millis(self.args.silence) };
+            let take = self.client.change(&take).waiting(poll);
             match self.send(&take).await {
                 Ok(Response::Offered(offer)) => return Ok(Some((offer, asked))),
                 Ok(Response::Empty) if deadline.is_some_and(|end| end <= Instant::now()) => break,
@@ -245,7 +245,7 @@ impl Worker {
         attempt: u64,
         deadline: Instant,
     ) -> std::result::Result<Instant, &'static str> {
-        let working = self.client.question("working", json!({ "attempt": attempt }));
+        let working = self.client.question(&Question::Working { attempt });
         // A node that hangs must not use up the period.
         let call_timeout = self.client.timeout.min(self.args.silence / 3);
         let extend = async {
@@ -270,7 +270,7 @@ impl Worker {
                 return Ok(());
             }
             Ending::Exited(status) if status.success() => {
-                (self.client.change("done", json!({ "attempt": attempt })), None)
+                (self.client.change(&Action::Done { attempt }), None)
             }
             Ending::Exited(status) => {
                 let reason = describe_exit(status);
@@ -281,11 +281,11 @@ impl Worker {
                     reason: Some(reason.as_str().into()),
                     uncounted: false,
                 };
-                (self.client.change("fail", json!(failed)), Some(reason))
+                (self.client.change(&Action::Fail(failed)), Some(reason))
             }
             Ending::Aborted => {
                 let failed = Failed { attempt, uncounted: true, ..Failed::default() };
-                (self.client.change("fail", json!(failed)), Some("the worker is stopping".into()))
+                (self.client.change(&Action::Fail(failed)), Some("the worker is stopping".into()))
             }
         };
 

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde_json::{Value, json};
+use serde_json::json;
+use synod_store_core::documents::{ExpiringKeyspace, Status};
 
 use crate::{Client, Deadline, Entry, Error, Expiry, Keyspace, Operation};
 
@@ -49,8 +50,8 @@ impl Client {
     /// writes choose another [`Expiry`].
     pub async fn create_expiring(&self, keyspace: &Keyspace, ttl: Duration) -> Result<(), Error> {
         Expiry::After(ttl).check()?;
-        let mut body = json!(keyspace);
-        body["ttl_ms"] = json!(ttl.as_millis() as u64);
+        let Keyspace { name, n, conflicts } = keyspace.clone();
+        let body = json!(ExpiringKeyspace { name, n, conflicts, ttl_ms: ttl.as_millis() as u64 });
         self.post_keyspace("/store/keyspaces/expiring", &body, &keyspace.name).await
     }
 
@@ -58,15 +59,13 @@ impl Client {
     /// knows the ring of `epoch` or a later one.
     pub async fn default_ttls(&self, epoch: u64) -> Result<BTreeMap<String, Duration>, Error> {
         let status = self.try_nodes(true, |node| async move {
-            let status: Value = node.json("/store/status", None).await?;
-            match status["ring"]["epoch"].as_u64() >= Some(epoch) {
-                true => Ok(status),
-                false => Err(Error::Unavailable(format!("no node has the ring of epoch {epoch}"))),
+            let status: Status = node.json("/store/status", None).await?;
+            if status.ring.epoch < epoch {
+                return Err(Error::Unavailable(format!("no node has the ring of epoch {epoch}")));
             }
+            Ok(status)
         });
-        let status = status.await?;
-        let ttls = status["default_ttl_ms"].as_object().into_iter().flatten();
-        let ttls = ttls.filter_map(|(name, ttl_ms)| Some((name.clone(), ttl_ms.as_u64()?)));
+        let ttls = status.await?.default_ttl_ms.into_iter();
         Ok(ttls.map(|(name, ttl_ms)| (name, Duration::from_millis(ttl_ms))).collect())
     }
 }

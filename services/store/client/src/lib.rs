@@ -33,6 +33,7 @@ use bytes::Bytes;
 use synod_io::sync::lock;
 use synod_net::{Failover, Outcome, Retry};
 use synod_store_core::TimedCall;
+use synod_store_core::documents::{DropKeyspace, Status};
 pub use synod_store_core::{
     Answer, Call, Conflicts, Deadline, Entry, Error, Expiry, Guarantee, Keyspace, Level, Operation,
     TimedAnswer, Tuning, View,
@@ -168,10 +169,8 @@ impl Client {
     /// The nodes that have yet to bring their rows after `synod recover`. Only the node on which that
     /// command ran knows them.
     pub async fn awaited_survivors(&self) -> Result<Vec<u64>, Error> {
-        let status: serde_json::Value =
-            self.try_nodes(true, |node| node.json("/store/status", None)).await?;
-        let nodes = status["awaited_survivors"].as_array().into_iter().flatten();
-        Ok(nodes.filter_map(serde_json::Value::as_u64).collect())
+        let status: Status = self.try_nodes(true, |node| node.json("/store/status", None)).await?;
+        Ok(status.awaited_survivors)
     }
 
     /// Creates a keyspace, unless an identical one exists. Requires a majority of the nodes.
@@ -194,7 +193,8 @@ impl Client {
 
     /// Drops a keyspace with all its keys. That takes a majority of the nodes.
     pub async fn drop_keyspace(&self, name: &str) -> Result<(), Error> {
-        self.change_ring("/store/keyspaces/drop", &serde_json::json!({ "name": name })).await?;
+        let request = DropKeyspace { name: name.into() };
+        self.change_ring("/store/keyspaces/drop", &serde_json::json!(request)).await?;
         // The keyspace is gone even if no node confirms it in time.
         self.until(|view| view.ring.keyspace(name).is_none()).await.ok();
         Ok(())

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use synod_io::sync::lock;
 use synod_net::Outcome;
-use synod_net::http::{self, Request, Response, StatusCode, Timeouts, header};
+use synod_net::http::{self, Request, Response, StatusCode, Timeouts};
 use synod_store_core::{Call, Error, TimedAnswer, TimedCall};
 use synod_tls::{Connector, Denial};
 use tokio::sync::{Semaphore, oneshot};

@@ -61,6 +61,7 @@ mod address;
 mod call;
 mod config;
 mod default_ttl;
+pub mod documents;
 mod error;
 mod expiry;
 mod gaps;

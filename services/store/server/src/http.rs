@@ -7,16 +7,16 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use bytes::Bytes;
-use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_http::{
     BufferCharge, Buffers, Caller, Calls, Denial, Hosted, JsonService, Needs, RequestContext,
     refuse,
 };
 use synod_rights::{Kind, Names};
+use synod_store_core::documents::{DropKeyspace, ExpiringKeyspace, Status};
 use synod_store_core::{
-    Answer, Call, Command, Conflicts, Deadline, Entry, Error, Keyspace, MAX_VALUE_BYTES, Operation,
-    RingChange, TimedAnswer, TimedCall,
+    Answer, Call, Command, Deadline, Entry, Error, Keyspace, MAX_VALUE_BYTES, Operation,
+    RingChange, TimedAnswer, TimedCall, View,
 };
 
 use crate::query;
@@ -30,8 +30,8 @@ pub(crate) fn shown(server: &Server, rings: Rings) -> Hosted {
         ("/status", get(status).layer(Extension(rings.clone()))),
     ];
     let calls = Calls::new(rings.clone());
-    let drop = calls.write(|Named { name }| RingChange::Drop(name));
-    let create_expiring = calls.write(|Expiring { name, n, conflicts, ttl_ms }| {
+    let drop = calls.write(|DropKeyspace { name }| RingChange::Drop(name));
+    let create_expiring = calls.write(|ExpiringKeyspace { name, n, conflicts, ttl_ms }| {
         RingChange::CreateExpiring(Keyspace { name, n, conflicts }, ttl_ms)
     });
     let service = JsonService::new("store", rings, ())
@@ -46,24 +46,6 @@ pub(crate) fn shown(server: &Server, rings: Rings) -> Hosted {
         .despite_faults("/store/status");
     let routes = routes.into_iter().map(|(path, route)| (path, route.with_state(server.clone())));
     Hosted::new(routes.fold(service, |service, (path, route)| service.route(path, route)))
-}
-
-/// The body of a request that names a keyspace.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Named {
-    name: String,
-}
-
-/// The body of a request that creates a keyspace with a default time to live.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Expiring {
-    name: String,
-    n: u8,
-    #[serde(default)]
-    conflicts: Conflicts,
-    ttl_ms: u64,
 }
 
 struct Refused(Error);
@@ -223,19 +205,18 @@ async fn status(
     State(server): State<Server>,
     Extension(rings): Extension<Rings>,
 ) -> Result<Response, Refused> {
-    let mut view = server.view().await.map_err(Refused)?;
-    let default_ttls = view.ring.keyspaces.iter().filter_map(|keyspace| {
-        Some((keyspace.name.clone(), view.ring.default_ttl_ms(&keyspace.name)?))
-    });
-    let default_ttls = Value::from_iter(default_ttls);
-    view.ring.keyspaces.retain(|keyspace| !keyspace.is_dropped());
+    let View { node, mut ring, nodes } = server.view().await.map_err(Refused)?;
+    let default_ttls = ring
+        .keyspaces
+        .iter()
+        .filter_map(|keyspace| Some((keyspace.name.clone(), ring.default_ttl_ms(&keyspace.name)?)));
+    let default_ttl_ms = default_ttls.collect();
+    ring.keyspaces.retain(|keyspace| !keyspace.is_dropped());
 
     // A client that sees the merged ring must not find its survivors awaited.
-    server.survivors.observe(&view.ring, &rings);
-    let mut status = json!(view);
-    status["awaited_survivors"] = json!(server.survivors.awaited());
-    status["default_ttl_ms"] = default_ttls;
-    Ok(page(&status))
+    server.survivors.observe(&ring, &rings);
+    let awaited_survivors = server.survivors.awaited();
+    Ok(page(&json!(Status { node, ring, nodes, awaited_survivors, default_ttl_ms })))
 }
 
 fn page(value: &Value) -> Response {

@@ -4,6 +4,7 @@
 mod arbiter;
 mod args;
 mod declaration;
+mod documents;
 mod join;
 #[cfg(feature = "kit")]
 pub mod kit;

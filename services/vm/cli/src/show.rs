@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{is_lost, print_json, table, write_raw};
 use synod_cli::{block_on, note, outln};
@@ -14,6 +14,7 @@ use synod_vm_server::control::{self, NotFound, Replica, Report};
 use synod_vm_server::relay::Settings;
 use synod_vm_server::{Home, replay};
 
+use crate::documents::{Machine, Process, Replayed};
 use crate::operate::find;
 use crate::{ReplayArgs, failure};
 
@@ -169,31 +170,37 @@ fn metrics(report: &Report) -> Option<Metrics> {
     Some(metrics)
 }
 
-fn as_json(home: &Home, answer: &Answer) -> Value {
+fn describe(home: &Home, answer: &Answer) -> Machine {
     let report = answer.report();
     let relay = report.and_then(|report| report.relay);
-    let replica = |replica: &Replica| json!({ "id": replica.id, "host": replica.address.ip().to_string(), "pid": replica.pid, "entries": replica.status.position.entries });
+    let process = |replica: &Replica| Process {
+        id: replica.id,
+        host: replica.address.ip(),
+        pid: replica.pid,
+        entries: Some(replica.status.position.entries),
+    };
     let is_spare = |replica: &&Replica| replica.status.standing == Standing::Spare;
+    let relayed = report.filter(|report| report.is_from_relay() && !report.has_own_address);
     let outcome = home.outcome();
-    json!({
-        "name": home.name,
-        "state": state(home, answer),
-        "pid": relay.map(|relay| relay.pid),
-        "relay": relay.map(|relay| json!({ "id": relay.id, "host": relay.address.ip().to_string(), "pid": relay.pid })),
-        "primary": report.and_then(Report::primary).map(replica),
-        "backup": report.and_then(Report::backup).map(replica),
-        "spares": report.map(|report| report.replicas.iter().filter(is_spare).map(replica).collect::<Vec<_>>()),
-        "warnings": report.map(|report| remarks(report).collect::<Vec<_>>()).unwrap_or_default(),
-        "earlier_logs": home.earlier_logs().iter().map(|log| log.to_string_lossy()).collect::<Vec<_>>(),
-        "new_backup_impossible": log_stop(answer),
-        "restart_waits_because": restart_wait(answer),
-        "listeners": report.map(|report| report.listeners.iter().map(ToString::to_string).collect::<Vec<_>>()),
-        "connections": report.filter(|report| report.is_from_relay() && !report.has_own_address).map(|report| report.connections),
-        "metrics": report.and_then(metrics),
-        "calls": outcome.as_ref().map(|outcome| outcome.calls),
-        "hash": outcome.map(|outcome| format!("{:016x}", outcome.hash)),
-        "dir": home.dir.to_string_lossy(),
-    })
+    Machine {
+        name: home.name.clone(),
+        state: state(home, answer),
+        pid: relay.map(|relay| relay.pid),
+        relay: relay.map(|relay| Process { entries: None, ..process(&relay) }),
+        primary: report.and_then(Report::primary).map(process),
+        backup: report.and_then(Report::backup).map(process),
+        spares: report.map(|report| report.replicas.iter().filter(is_spare).map(process).collect()),
+        warnings: report.into_iter().flat_map(remarks).collect(),
+        earlier_logs: home.earlier_logs().iter().map(|log| log.to_string_lossy().into()).collect(),
+        new_backup_impossible: log_stop(answer),
+        restart_waits_because: restart_wait(answer).cloned(),
+        listeners: report.map(|report| report.listeners.clone()),
+        connections: relayed.map(|report| report.connections),
+        metrics: report.and_then(metrics),
+        calls: outcome.as_ref().map(|outcome| outcome.calls),
+        hash: outcome.map(|outcome| format!("{:016x}", outcome.hash)),
+        dir: home.dir.to_string_lossy().into(),
+    }
 }
 
 fn as_row(home: &Home, answer: &Answer) -> Vec<String> {
@@ -230,7 +237,7 @@ pub(crate) async fn list(name: Option<&str>, json: bool) -> Result<Exit> {
     for home in homes {
         let answer = Answer::of(&home).await;
         if json {
-            print_json(&as_json(&home, &answer));
+            print_json(&json!(describe(&home, &answer)));
         } else {
             table.add_row(as_row(&home, &answer));
             let remarks = answer.report().into_iter().flat_map(remarks);
@@ -315,10 +322,15 @@ pub(crate) fn replay(args: &ReplayArgs) -> Result<Exit> {
     }
     let ending = outcome.map(|outcome| outcome.ending.to_string());
     if args.json {
-        print_json(&json!({
-            "calls": calls, "hash": format!("{hash:016x}"), "ending": ending, "position": position, "time": time,
-            "log_stopped": is_log_stopped,
-            "memory_bytes": memory_bytes, "memory_hash": format!("{memory_hash:016x}"),
+        print_json(&json!(Replayed {
+            calls,
+            hash: format!("{hash:016x}"),
+            ending,
+            position,
+            time,
+            log_stopped: is_log_stopped,
+            memory_bytes,
+            memory_hash: format!("{memory_hash:016x}"),
         }));
     } else {
         let ending = ending.as_deref().unwrap_or("runs");

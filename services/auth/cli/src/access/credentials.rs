@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use clap::Args;
 use humantime::parse_duration;
-use serde::Deserialize;
 use serde_json::json;
 use synod_auth_server::folder::{CA, Folder};
 use synod_auth_server::secrets::random;
@@ -16,7 +15,7 @@ use synod_auth_server::wire::{Access, Directory, key_id};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::print_json;
 use synod_cli::{note, outln};
-use synod_http::AnnouncedPort;
+use synod_http::status::Member;
 use synod_io::clock;
 use synod_rights::{AccessKey, Command, Token};
 use synod_tls::address;
@@ -39,13 +38,6 @@ pub(super) struct CredentialsArgs {
     /// The period of validity
     #[arg(long, default_value = "1year", value_parser = parse_duration)]
     valid: Duration,
-}
-
-/// A node's own entry in `/members`.
-#[derive(Deserialize)]
-struct Listed {
-    #[serde(default)]
-    ports: Vec<AnnouncedPort>,
 }
 
 /// The variables for one kind of client, with a line that says how to use them.
@@ -142,7 +134,7 @@ async fn issue(
 /// The addresses of the services' ports, by their names.
 async fn ports_of(members: &Nodes) -> BTreeMap<String, Vec<String>> {
     let mut ports = BTreeMap::<_, Vec<_>>::new();
-    for (address, listed) in members.get_each::<Vec<Listed>>("/members").await {
+    for (address, listed) in members.get_each::<Vec<Member>>("/members").await {
         let Ok(listed) = listed else {
             note!("{address} does not answer, so the lists of addresses lack its services");
             continue;

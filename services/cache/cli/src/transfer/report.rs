@@ -141,10 +141,9 @@ impl Report {
     }
 
     pub(super) fn as_json(&self, findings: &Findings<'_>) -> Value {
-        let check = findings.as_json();
         json!({
-            "gaps": check["gaps"],
-            "not_checked": check["not_checked"],
+            "gaps": findings.gaps,
+            "not_checked": findings.not_checked,
             "needs_replace": self.needs_replace,
             "would_delete": self.would_delete,
             "keys": self.copied,

@@ -260,7 +260,7 @@ impl Node {
                 }
                 Output::Up(link, message) => inner.send(link, |outbox| outbox.push_up(&message)),
                 Output::Down(link, message) => {
-                    inner.send(link, |outbox| outbox.push_down(&message))
+                    inner.send(link, |outbox| outbox.push_down(&message));
                 }
                 Output::Close(link) => drop(inner.links.remove(&link)),
                 Output::Answer(connection, answer) => {

@@ -9,10 +9,10 @@ use std::iter::successors;
 use std::time::Duration;
 
 use bytes::Bytes;
-use serde_json::Value;
 use synod_fs_client::objects::public::is_granting;
 use synod_fs_client::objects::{ACL, Attributes, WITHHELD};
 use synod_fs_client::{Client, Error, Path, Refusal};
+use synod_http::status::Status as NodeStatus;
 use synod_net::http::{self, Request, Timeouts};
 use synod_tls::Connector;
 
@@ -54,11 +54,10 @@ pub(super) async fn is_awaited(nodes: &[String], timeout: Duration) -> bool {
         let ask = async {
             let response = http.send(address, &Request::get("/status")).await.ok()?;
             let body = response.success().await.ok()?.bytes(MAX_STATUS_BYTES).await.ok()?;
-            serde_json::from_slice::<Value>(&body).ok()
+            serde_json::from_slice::<NodeStatus>(&body).ok()
         };
         if let Some(status) = ask.await {
-            let mut services = status["unrestored"].as_array().into_iter().flatten();
-            return services.any(|name| name == "fs");
+            return status.unrestored.iter().any(|name| name == "fs");
         }
     }
     false

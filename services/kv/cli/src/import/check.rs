@@ -8,6 +8,7 @@ use synod_cli::moving::{Findings, Progress, Verdict, metric};
 use synod_cli::target::ClusterArgs;
 use synod_client::mvcc::{Error, Output, Read};
 use synod_client::{KvClient, RequestError};
+use synod_http::status::Status;
 use synod_kv_core::limits::{MAX_PAIR_BYTES, MAX_TXN_ACTIONS};
 use synod_kv_etcd::messages::{AlarmRequest, AlarmType, AuthStatusRequest, AuthenticateRequest};
 use synod_kv_etcd::{Code, MemberInfo};
@@ -62,8 +63,8 @@ pub(super) async fn run(
 /// The id of synod's cluster, as etcd's API shows it. `None` if no node gives its status.
 pub(super) async fn store_id(cluster: &ClusterArgs) -> Result<Option<u64>> {
     let status = page(Connector::current(), &cluster.target()?.addresses, "/status").await;
-    let status: Value = serde_json::from_str(&status.unwrap_or_default()).unwrap_or_default();
-    Ok(status["cluster"].as_str().and_then(|id| u64::from_str_radix(id, 16).ok()))
+    let status = status.and_then(|page| serde_json::from_str::<Status>(&page).ok());
+    Ok(status.and_then(|status| u64::from_str_radix(&status.cluster, 16).ok()))
 }
 
 /// The page of the first server that gives it.

@@ -20,6 +20,7 @@ use synod_io::sync::lock;
 use synod_kit::torture::{
     Checked, Descendant, Kind, Program, Service, Target, Verdict, choose, describe_end, log_uniform,
 };
+use synod_mapreduce_runner::{State, Status};
 use synod_sim::Rng;
 
 mod checker;
@@ -95,8 +96,8 @@ impl Jobs {
             if !exit.success() && !was_killed {
                 return Err(Verdict::Died(describe_end(&name, exit, &log)));
             }
-            let status = job.program.run(&["job", "status", "--json"]).await.map_err(violation)?;
-            if exit.success() || status["state"] == "done" {
+            let status = job.status().await.map_err(violation)?;
+            if exit.success() || status.state == State::Done {
                 break status;
             }
             // The output appears all at once, so an interrupted job has all of it or none.
@@ -114,11 +115,15 @@ impl Jobs {
 }
 
 impl Job {
+    async fn status(&self) -> Result<Status, String> {
+        let printed = self.program.run(&["job", "status", "--json"]).await?;
+        serde_json::from_value(printed).map_err(|error| format!("its status is malformed: {error}"))
+    }
+
     /// The workers that have reported to the current coordinator.
     async fn workers(&self) -> Vec<Descendant> {
-        let status = self.program.run(&["job", "status", "--json"]).await.unwrap_or_default();
-        let workers = status["workers"].as_array().into_iter().flatten();
-        let pids = workers.filter_map(|worker| worker["pid"].as_u64()?.try_into().ok());
+        let workers = self.status().await.unwrap_or_default().workers;
+        let pids = workers.iter().map(|worker| worker.pid);
         pids.filter_map(|pid| Descendant::find_child(self.coordinator.pid(), pid)).collect()
     }
 }

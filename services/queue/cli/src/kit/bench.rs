@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::Value;
 use synod_cli::exit::{Exit, Result};
 use synod_cli::output::print_json;
 use synod_cli::target::ClusterArgs;
 use synod_cli::{block_on, interrupt, note};
 use synod_harness::workload::Server;
+use synod_http::status::Status;
 use synod_kit::bench::load::drive;
 use synod_kit::bench::report::as_json;
 use synod_kit::bench::service::empty;
@@ -65,14 +65,15 @@ fn measure(args: &QueueArgs) -> Result<Exit> {
 /// The position of the queue's leader among `servers`.
 async fn find_leader(servers: &[Server]) -> Option<usize> {
     for (position, server) in servers.iter().enumerate() {
-        if status(server).await.is_some_and(|node| node["services"]["queue"]["role"] == "leader") {
+        let queue = status(server).await.and_then(|mut node| node.services.remove("queue"));
+        if queue.is_some_and(|queue| queue.log.role == "leader") {
             return Some(position);
         }
     }
     None
 }
 
-async fn status(server: &Server) -> Option<Value> {
+async fn status(server: &Server) -> Option<Status> {
     let client = Client::new(Connector::current(), Timeouts::new(STATUS_TIMEOUT, STATUS_TIMEOUT));
     let response = client.send(server.http.as_deref()?, &Request::get("/status")).await.ok()?;
     serde_json::from_slice(&response.bytes(MAX_STATUS_BYTES).await.ok()?).ok()

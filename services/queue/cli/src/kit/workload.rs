@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize, Serializer};
-use serde_json::{Value, json};
 use synod_harness::workload::http::Posted;
 use synod_harness::workload::objects::Objects;
 use synod_harness::workload::{Calls, CheckedWorkload, History, Outcome, Workload};
 use synod_queue_core::{Action, Answer as QueryAnswer, Failed, Listed, Name, Offer};
 use synod_queue_core::{Question, Request, Response, State};
 use synod_sim::Rng;
+
+use crate::client::Body as HttpBody;
 
 mod history;
 pub(crate) mod model;
@@ -281,20 +282,14 @@ impl Posted for Tasks {
 /// A map from the route to the body, as [`Posted`] expects it.
 impl Serialize for Call {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let tagged = match &self.body {
-            Body::Change(request) => json!(request.action),
-            Body::Ask(question) => json!(question),
-        };
-        let variant = tagged.as_object().and_then(|variant| variant.iter().next());
-        let (verb, body) = variant.expect("each variant is an object with one field");
-
-        let mut body: Value = body.clone();
-        if let Body::Change(Request { client, number, action, .. }) = &self.body {
-            body["client"] = json!(client);
-            body["number"] = json!(number);
-            if let Action::Take { .. } = action {
-                body["wait_ms"] = json!(WAIT_MS);
+        let (verb, mut body) = match &self.body {
+            Body::Change(request) => {
+                HttpBody::of_action(&request.action, request.client, request.number)
             }
+            Body::Ask(question) => HttpBody::of_question(question),
+        };
+        if let Body::Change(Request { action: Action::Take { .. }, .. }) = &self.body {
+            body.wait_ms = Some(WAIT_MS);
         }
         serializer.collect_map([(format!("named/{}/{verb}", self.queue), body)])
     }

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 use synod_engine::Random;
 use synod_error::ErrorMessage;
 use synod_harness::workload::{Calls, Live, Outcome, Server, Workload};
@@ -23,6 +23,8 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
+
+use crate::documents::{Machine, Process, Replayed};
 
 mod checker;
 
@@ -76,10 +78,16 @@ impl Vm {
         Descendant::all_in(&self.program.dir, "replica")
     }
 
+    /// Runs a command, and reads its output.
+    async fn ask<T: DeserializeOwned>(&self, arguments: &[&str]) -> Result<T, String> {
+        let printed = self.program.run(arguments).await?;
+        serde_json::from_value(printed).map_err(|error| format!("unexpected output: {error}"))
+    }
+
     /// Waits until the output of `synod vm ps --json` satisfies `condition`, and returns it.
-    async fn wait_for(&self, condition: impl Fn(&Value) -> bool) -> Value {
+    async fn wait_for(&self, condition: impl Fn(&Machine) -> bool) -> Machine {
         loop {
-            match self.program.run(&["vm", "ps", "--json"]).await {
+            match self.ask(&["vm", "ps", "--json"]).await {
                 Ok(machine) if condition(&machine) => return machine,
                 Ok(_) | Err(_) => sleep(POLL_INTERVAL).await,
             }
@@ -87,11 +95,9 @@ impl Vm {
     }
 
     /// Waits until the machine has a backup, and the replica `former` is not part of it.
-    async fn wait_for_backup(&self, former: Option<&Value>) -> Value {
-        let is_replaced = |machine: &Value| {
-            ["primary", "backup"].iter().all(|role| Some(&machine[role]["id"]) != former)
-        };
-        self.wait_for(|machine| machine["state"] == "protected" && is_replaced(machine)).await
+    async fn wait_for_backup(&self, former: Option<u64>) -> Machine {
+        let is_replaced = |machine: &Machine| former.is_none_or(|id| !has_replica(machine, id));
+        self.wait_for(|machine| machine.state == "protected" && is_replaced(machine)).await
     }
 
     fn relay_exit(&self) -> Option<String> {
@@ -104,17 +110,22 @@ impl Vm {
         if !self.relay().wait().await.is_ok_and(|status| status.success()) {
             return Err(Verdict::Died(self.relay_exit().unwrap_or_default()));
         }
-        let ended = self.program.run(&["vm", "ps", "--json"]).await.map_err(Verdict::Died)?;
-        let replayed = self.program.run(&["vm", "replay", "--json", "counter"]).await;
-        let replayed =
+        let ended: Machine = self.ask(&["vm", "ps", "--json"]).await.map_err(Verdict::Died)?;
+        let replayed = self.ask(&["vm", "replay", "--json", "counter"]).await;
+        let Replayed { hash: replayed_hash, .. } =
             replayed.map_err(|why| Verdict::Violation(format!("replay failed: {why}")))?;
-        let (hash, replayed_hash) = (&ended["hash"], &replayed["hash"]);
-        if hash.is_string() && hash == replayed_hash {
+        let hash = ended.hash.as_deref().unwrap_or("none");
+        if hash == replayed_hash {
             return Ok(());
         }
         let what = format!("the guest ended with hash {hash}, but its replay with {replayed_hash}");
         Err(Verdict::Violation(what))
     }
+}
+
+/// Whether the replica `id` is the primary or the backup.
+fn has_replica(machine: &Machine, id: u64) -> bool {
+    machine.primary.iter().chain(&machine.backup).any(|replica| replica.id == id)
 }
 
 impl Drop for Vm {
@@ -180,7 +191,8 @@ impl Service for Vm {
         };
         let machine =
             machine.map_err(|_| format!("the machine has no backup after {START_TIMEOUT:?}"))?;
-        self.address.get_or_init(|| machine["listeners"][0].as_str().unwrap_or_default().into());
+        let listener = machine.listeners.iter().flatten().next();
+        self.address.get_or_init(|| listener.map(ToString::to_string).unwrap_or_default());
         Ok(())
     }
 
@@ -197,10 +209,18 @@ impl Service for Vm {
     ) -> Result<(), Verdict> {
         let _lock = self.fault_lock.lock().await;
         let machine = self.wait_for_backup(None).await;
-        let role = if kind == Kind::Lead || random.below(3) > 0 { "primary" } else { "backup" };
-        let (id, pid) = (&machine[role]["id"], machine[role]["pid"].as_u64().unwrap_or(0));
-        let replica = self.replicas().into_iter().find(|replica| u64::from(replica.pid) == pid);
-        let Some(replica) = replica.filter(|_| !target.is_healing()) else { return Ok(()) };
+        let (role, process) = if kind == Kind::Lead || random.below(3) > 0 {
+            ("primary", machine.primary)
+        } else {
+            ("backup", machine.backup)
+        };
+        let Some(Process { id, pid, .. }) = process else { return Ok(()) };
+        let replica = self.replicas().into_iter().find(|replica| replica.pid == pid);
+        let Some(replica) = replica else { return Ok(()) };
+        if target.is_healing() {
+            return Ok(());
+        }
+
         let fault = target.timeline.fault(kind, format!("the {role}, replica {id}"));
         match kind {
             Kind::Kill => replica.kill(),
@@ -216,12 +236,8 @@ impl Service for Vm {
             _ => {
                 fault.add(", until it is replaced");
                 let _suspension = replica.suspend();
-                self.wait_for(|machine| {
-                    machine["primary"].is_object()
-                        && machine["primary"]["id"] != *id
-                        && machine["backup"]["id"] != *id
-                })
-                .await;
+                self.wait_for(|machine| machine.primary.is_some() && !has_replica(machine, id))
+                    .await;
             }
         }
         self.wait_for_backup(Some(id)).await;

@@ -5,12 +5,14 @@ use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 
-use serde_json::Value;
 use synod_engine::Random;
 use synod_error::{ErrorMessage, message};
+use synod_mapreduce_runner::{State, Status};
 
 const RECORDS: u64 = 2_000;
 const KEYS: u64 = 100;
+/// The counter to which the map program adds each record.
+const COUNTER: &str = "torture,records";
 
 /// The correct result of a job.
 pub(super) struct Expected {
@@ -54,19 +56,18 @@ impl Expected {
     }
 
     /// Checks that the job is done, and that its counter counts each record once.
-    pub(super) fn check_status(&self, status: &Value) -> Result<(), ErrorMessage> {
-        let (state, counted) = (&status["state"], &status["counters"]["torture,records"]);
-        if state == "done" && counted == RECORDS {
+    pub(super) fn check_status(&self, status: &Status) -> Result<(), ErrorMessage> {
+        let state = status.state;
+        let counted = status.counters.get(COUNTER).copied().unwrap_or(0);
+        if state == State::Done && counted == RECORDS {
             return Ok(());
         }
-        Err(message!("its state is {state}, and it has counted {counted} of {RECORDS} records"))
+        Err(message!("its state is {state:?}, and it has counted {counted} of {RECORDS} records"))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
@@ -89,11 +90,13 @@ mod tests {
 
     #[test]
     fn a_task_that_is_counted_twice_is_found() {
-        let check = |state: &str, counted: u64| {
-            let status = json!({ "state": state, "counters": { "torture,records": counted } });
+        let check = |state: State, counted: u64| {
+            let mut status = Status::default();
+            status.state = state;
+            status.counters.insert(COUNTER.into(), counted);
             Expected::generate(1).1.check_status(&status).is_ok()
         };
-        assert!(check("done", RECORDS));
-        assert!(!check("done", RECORDS + 200) && !check("interrupted", RECORDS));
+        assert!(check(State::Done, RECORDS));
+        assert!(!check(State::Done, RECORDS + 200) && !check(State::Interrupted, RECORDS));
     }
 }
