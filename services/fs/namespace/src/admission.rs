@@ -1,7 +1,7 @@
 //! The facts by which a server accepts or refuses a command before the log. No result of applying a
 //! command depends on them, so old logs replay to the same state.
 
-use crate::chunks::{RequestId, Rules};
+use crate::chunks::RequestId;
 use crate::inode::Op;
 use crate::objects::{Body, ObjectOp};
 use crate::{Change, Command, Namespace, Path, Response};
@@ -69,7 +69,7 @@ impl Op {
     }
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     /// The response to a command that has been applied before.
     #[must_use]
     pub fn earlier_response(&self, command: &Command) -> Option<Response> {

@@ -4,12 +4,10 @@
 //! inode *arrives* whenever it gets a name or new contents. A directory's arrival counts for all
 //! that is below it, so moving a tree takes one row.
 
-use crate::chunks::Rules;
-
 use crate::objects::ETAG;
 use crate::{InodeId, Namespace};
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     /// Records that an inode has just got a name or new contents.
     pub(crate) fn arrive(&mut self, id: InodeId) {
         if self.has_level_6 {

@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::iter::{from_fn, once};
 
-use crate::chunks::{Handle, Rules};
+use crate::chunks::Handle;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_codec::{decode, encode};
@@ -101,7 +101,7 @@ fn pieces(mut rows: impl Iterator<Item = Row>, piece_rows: usize) -> impl Iterat
     })
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     pub(crate) fn checkpoint(&self) -> impl Iterator<Item = Bytes> {
         let small = once(Row::Counters(self.counters))
             .chain(rows(&self.servers, Row::Server))

@@ -9,7 +9,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use crate::chunks::{Chunk, Handle, Rules, Stamp};
+use crate::chunks::{Chunk, Handle, Stamp};
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
@@ -68,7 +68,7 @@ impl Composites {
     }
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     /// The reads that give this range of a composite chunk, if the chunk is one in this state. Bytes
     /// beyond them are zeros.
     #[must_use]

@@ -23,7 +23,7 @@ impl Lock {
     }
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     pub(crate) fn may_delegate(&self, file: InodeId, session: SessionId) -> bool {
         let mut locks = self.locks.get(&file).into_iter().flatten();
         self.has_level_8()

@@ -10,7 +10,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
-use crate::chunks::{Lease, Rules};
+use crate::chunks::Lease;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
@@ -379,7 +379,7 @@ impl Disks {
     }
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     /// The state of a disk; `None` if the id is not that of a disk.
     #[must_use]
     pub fn disk_state(&self, id: NodeId) -> Option<DiskState> {

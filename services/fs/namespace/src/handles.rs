@@ -8,7 +8,7 @@
 
 use alloc::vec::Vec;
 
-use crate::chunks::{Chunk, Handle, Rules, Stamp, Version};
+use crate::chunks::{Chunk, Handle, Stamp, Version};
 use serde::{Deserialize, Serialize};
 
 use crate::Namespace;
@@ -30,7 +30,7 @@ pub(crate) struct HandleRange {
     last: Option<Handle>,
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     /// Whether the log has shown that every member follows the rules of feature level 7.
     pub(crate) fn has_level_7(&self) -> bool {
         !self.handles.is_empty()

@@ -4,7 +4,7 @@
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 
-use crate::chunks::{Handle, Rules};
+use crate::chunks::Handle;
 use imbl::OrdSet;
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
@@ -55,7 +55,7 @@ fn copies(chunk: Option<&Stored>) -> impl Iterator<Item = (&NodeId, u64)> {
     chunk.into_iter().flat_map(|chunk| chunk.holders.iter().map(|id| (id, chunk.length.into())))
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     /// The chunks that `server` holds.
     #[must_use]
     pub fn load(&self, server: NodeId) -> Load {

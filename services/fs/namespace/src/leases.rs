@@ -58,7 +58,7 @@ pub(crate) struct Grant {
     pub(crate) used_at_ms: u64,
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     pub(crate) fn lease(&mut self, request: &LeaseRequest) -> Response {
         // Only the lease that has failed is revoked. Another writer may already have a newer one.
         if let Some((handle, version)) = request.failed

@@ -2,8 +2,6 @@
 
 use alloc::vec::Vec;
 
-use crate::chunks::Rules;
-
 use crate::inode::{InodeError, Lock, LockFamily, LockMode, SILENT_DELEGATE, SessionId};
 use crate::{Error, InodeId, Namespace};
 
@@ -58,7 +56,7 @@ impl Lock {
     }
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     fn locks_of(&self, file: InodeId) -> &[Lock] {
         self.locks.get(&file).map_or(&[], Vec::as_slice)
     }

@@ -8,7 +8,7 @@
 
 use alloc::vec::Vec;
 
-use crate::chunks::{Handle, Rules, Stamp, Version};
+use crate::chunks::{Handle, Stamp, Version};
 use bytes::Bytes;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
@@ -52,7 +52,7 @@ impl Logged {
     }
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     /// The contents of a chunk, if the master has them in this state.
     #[must_use]
     pub fn logged(&self, handle: Handle, stamp: Stamp) -> Option<Bytes> {

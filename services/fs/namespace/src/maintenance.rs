@@ -7,7 +7,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::chunks::{Lease, Rules};
+use crate::chunks::Lease;
 use bytes::Bytes;
 use synod_consensus::Epoch;
 use synod_engine::NodeId;
@@ -44,18 +44,18 @@ fn propose(orders: &mut Orders<()>, duties: Vec<Duty>) {
     }
 }
 
-impl<R: Rules> Duties<Namespace<R>> for Maintenance {
+impl Duties<Namespace> for Maintenance {
     type Timer = ();
 
     fn begin(epoch: Epoch) -> Option<Bytes> {
         Some(entry(epoch, Duty::Begin))
     }
 
-    fn has_begun(state: &Namespace<R>, epoch: Epoch) -> bool {
+    fn has_begun(state: &Namespace, epoch: Epoch) -> bool {
         state.counters.epoch == epoch
     }
 
-    fn start(_: &Namespace<R>, orders: &mut Orders<()>) -> Self {
+    fn start(_: &Namespace, orders: &mut Orders<()>) -> Self {
         orders.set_timer((), Duration::from_millis(INTERVAL_MS));
         Self::default()
     }
@@ -78,7 +78,7 @@ impl<R: Rules> Duties<Namespace<R>> for Maintenance {
         }
     }
 
-    fn fired(&mut self, state: &Namespace<R>, (): (), orders: &mut Orders<()>) {
+    fn fired(&mut self, state: &Namespace, (): (), orders: &mut Orders<()>) {
         orders.set_timer((), Duration::from_millis(INTERVAL_MS));
         self.monitor.reports.now_ms += INTERVAL_MS;
         let (policy, mut duties) = (state.policy, Vec::new());
@@ -100,7 +100,7 @@ impl<R: Rules> Duties<Namespace<R>> for Maintenance {
 
     fn asked(
         &mut self,
-        state: &Namespace<R>,
+        state: &Namespace,
         query: &Query,
         orders: &mut Orders<()>,
     ) -> Option<Result<Answer, Error>> {

@@ -3,7 +3,7 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use crate::chunks::{Chunk, Handle, Rules, Stamp};
+use crate::chunks::{Chunk, Handle, Stamp};
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
 
@@ -25,7 +25,7 @@ pub struct Roster {
     pub restarting: BTreeSet<NodeId>,
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     /// Whether the log has shown that every member can read [`Command::Adopt`](crate::Command).
     #[must_use]
     pub fn is_upgraded(&self) -> bool {

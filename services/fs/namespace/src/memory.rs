@@ -4,8 +4,6 @@
 //! attributes and locks are counted in `heap_bytes` as they change. No result of a command depends
 //! on these figures.
 
-use crate::chunks::Rules;
-
 use crate::inode::{Lock, LockMode, MAX_DELEGATED_LOCKS, Op, Renewal};
 use crate::objects::{Attributes, ObjectOp};
 use crate::path::MAX_PATH_BYTES;
@@ -142,7 +140,7 @@ impl ObjectOp {
     }
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     pub(crate) fn used_bytes(&self) -> usize {
         INODE_BYTES * self.inodes.len()
             + ENTRY_BYTES * (self.entries.len() + self.parents.len() + self.trash.len())

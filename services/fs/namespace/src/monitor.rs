@@ -4,7 +4,6 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::chunks::Rules;
 use synod_engine::NodeId;
 
 use crate::disks::{DiskAnswer, DiskDuty, DiskState, Receipt, Report, ServerSpace, Space};
@@ -56,7 +55,7 @@ impl Monitor {
     }
 
     /// Adds the disks to the roster of the members.
-    pub(crate) fn merge_disks<R: Rules>(&mut self, state: &Namespace<R>) {
+    pub(crate) fn merge_disks(&mut self, state: &Namespace) {
         let Some(mut roster) = self.members.clone() else { return };
         for (&id, disk) in &state.disks.states {
             roster.members.extend((*disk != DiskState::Removed).then_some(id));
@@ -68,9 +67,9 @@ impl Monitor {
         self.reports.roster = roster;
     }
 
-    pub(crate) fn receive_roster<R: Rules>(
+    pub(crate) fn receive_roster(
         &mut self,
-        state: &Namespace<R>,
+        state: &Namespace,
         members: &Roster,
         duties: &mut Vec<Duty>,
     ) {
@@ -87,7 +86,7 @@ impl Monitor {
         }
     }
 
-    pub(crate) fn tick<R: Rules>(&mut self, state: &Namespace<R>, duties: &mut Vec<Duty>) {
+    pub(crate) fn tick(&mut self, state: &Namespace, duties: &mut Vec<Duty>) {
         self.merge_disks(state);
         let now_ms = self.reports.now_ms;
         for (&id, server) in state.servers.iter().filter(|(_, server)| server.is_up) {
@@ -110,9 +109,9 @@ impl Monitor {
         }
     }
 
-    pub(crate) fn receive_heartbeat<R: Rules>(
+    pub(crate) fn receive_heartbeat(
         &mut self,
-        state: &Namespace<R>,
+        state: &Namespace,
         id: NodeId,
         Heartbeat { server, range, damaged }: &Heartbeat,
         duties: &mut Vec<Duty>,
@@ -131,9 +130,9 @@ impl Monitor {
     }
 
     /// Answers a report, except for its repairs.
-    pub(crate) fn receive_report<R: Rules>(
+    pub(crate) fn receive_report(
         &mut self,
-        state: &Namespace<R>,
+        state: &Namespace,
         report: &Report,
         duties: &mut Vec<Duty>,
     ) -> Result<DiskAnswer, Error> {
@@ -194,7 +193,7 @@ impl Monitor {
 
     /// The address of another process that serves the report's disk, such as the original of a copied
     /// directory. A process at the same address is taken to have ended, until it reports again.
-    fn rival<'a, R: Rules>(&'a self, state: &'a Namespace<R>, report: &Report) -> Option<&'a str> {
+    fn rival<'a>(&'a self, state: &'a Namespace, report: &Report) -> Option<&'a str> {
         let id = report.id;
         if state.disk_state(id)? == DiskState::Restarting
             || self.reports.silent_ms(id) > TAKEOVER_MS
@@ -210,7 +209,7 @@ impl Monitor {
         (*address != report.heartbeat.server.address).then_some(address)
     }
 
-    pub(crate) fn space<R: Rules>(&self, state: &Namespace<R>) -> Space {
+    pub(crate) fn space(&self, state: &Namespace) -> Space {
         let describe = |(&id, server): (&NodeId, &Server)| {
             let (profile, load) = (state.disks.profiles.get(&id), state.load(id));
             let capacity_bytes = profile.map_or(0, |profile| profile.capacity_bytes);

@@ -80,7 +80,7 @@ impl Mounts {
     }
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     /// Returns whether the session is new.
     pub(crate) fn renew(&mut self, renewal: Renewal) -> Result<bool, InodeError> {
         let Renewal { session: id, timeout_ms, open, seen } = renewal;

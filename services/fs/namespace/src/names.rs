@@ -8,8 +8,6 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::iter::successors;
 
-use crate::chunks::Rules;
-
 use crate::inode::{InodeError, Kind, Make, Name, Subject};
 use crate::quotas::Amount;
 use crate::removals::Remover;
@@ -23,7 +21,7 @@ const MAX_CHECKED_NAMES: usize = 64;
 
 type Changed = Result<Vec<InodeId>, InodeError>;
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     pub(crate) fn subject(&self, subject: &Subject) -> Result<InodeId, InodeError> {
         match subject {
             Subject::Id(id) if self.inodes.contains_key(id) => Ok(*id),

@@ -30,7 +30,6 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::chunks::Rules;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_codec::hash_chained;
@@ -310,7 +309,7 @@ pub fn check_key_pair(id: &str, secret: &str) -> Result<(), String> {
     Ok(())
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     pub(crate) fn answer_object_query(
         &self,
         query: &ObjectQuery,

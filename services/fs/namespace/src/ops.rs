@@ -6,8 +6,6 @@ use alloc::boxed::Box;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use crate::chunks::Rules;
-
 use crate::inode::{
     InodeAnswer, InodeError, InodeQuery, Kind, Lock, LockMode, Name, Op, Opened, Outcome,
     ReservationId, Subject,
@@ -18,7 +16,7 @@ use crate::{Done, Error, InodeId, Namespace, PAGE};
 /// The number of chunks whose locations come with an opened file.
 const OPENED_CHUNKS: usize = 16;
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     pub(crate) fn apply_op(&mut self, reservation: Option<ReservationId>, op: Op) -> Done {
         if !self.is_extended {
             return Done::Inode(Err(InodeError::NotUpgraded));

@@ -9,7 +9,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use crate::chunks::{Chunk, Handle, Rules, Stamp};
+use crate::chunks::{Chunk, Handle, Stamp};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -118,7 +118,7 @@ impl Plan {
     }
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     /// Whether the oldest logged chunk should move, or the logged chunks fill a pack.
     #[must_use]
     pub fn is_pack_due(&self) -> bool {

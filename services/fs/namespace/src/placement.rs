@@ -7,7 +7,6 @@
 
 use alloc::vec::Vec;
 
-use crate::chunks::Rules;
 use synod_codec::hash_chained;
 use synod_engine::NodeId;
 
@@ -66,7 +65,7 @@ impl Candidate<'_> {
 }
 
 /// The servers that are up, in the order of their ids. One without a profile gets the mean capacity.
-pub(crate) fn candidates<R: Rules>(state: &Namespace<R>) -> Vec<Candidate<'_>> {
+pub(crate) fn candidates(state: &Namespace) -> Vec<Candidate<'_>> {
     let (mut sum, mut count) = (0, 0);
     for profile in state.disks.profiles.values().filter(|profile| profile.capacity_bytes > 0) {
         (sum, count) = (sum + u128::from(profile.capacity_bytes), count + 1);
@@ -140,8 +139,8 @@ impl Draw {
 }
 
 /// The chain for a write. It prefers the holders, since others must fetch the chunk first.
-pub(crate) fn for_write<R: Rules>(
-    state: &Namespace<R>,
+pub(crate) fn for_write(
+    state: &Namespace,
     chunk: &Stored,
     avoid: &[NodeId],
 ) -> Result<Vec<NodeId>, Error> {
@@ -162,8 +161,8 @@ pub(crate) fn for_write<R: Rules>(
 
 /// The servers that a write may use. Draining servers are used only if the write would fail
 /// without them, and never alone.
-fn usable<'a, R: Rules>(
-    state: &'a Namespace<R>,
+fn usable<'a>(
+    state: &'a Namespace,
     chunk: &Stored,
     avoid: &[NodeId],
 ) -> Result<Vec<Candidate<'a>>, Error> {

@@ -10,7 +10,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-use crate::chunks::{Handle, Rules};
+use crate::chunks::Handle;
 use synod_engine::NodeId;
 
 use crate::leases::Stored;
@@ -49,8 +49,8 @@ pub(crate) struct Need {
 }
 
 /// The servers at one tick of the leader.
-pub(crate) struct Planner<'a, R> {
-    pub(crate) state: &'a Namespace<R>,
+pub(crate) struct Planner<'a> {
+    pub(crate) state: &'a Namespace,
     pub(crate) reports: &'a Reports,
     /// The servers that are up and not draining, in the order of their ids.
     servers: Vec<Candidate<'a>>,
@@ -99,10 +99,10 @@ fn half(chunk: &Stored) -> u64 {
     u64::from(chunk.length).div_ceil(2)
 }
 
-impl<'a, R: Rules> Planner<'a, R> {
+impl<'a> Planner<'a> {
     /// `moving` has the bytes that repairs in flight add to servers or take from them.
     pub(crate) fn new(
-        state: &'a Namespace<R>,
+        state: &'a Namespace,
         reports: &'a Reports,
         moving: impl Iterator<Item = (NodeId, i64)>,
     ) -> Self {

@@ -6,7 +6,6 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::chunks::Rules;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -118,7 +117,7 @@ fn safe_bytes(total_bytes: u64, available_bytes: u64) -> u64 {
     available_bytes.saturating_sub((total_bytes / 20).clamp(16 << 20, 512 << 20))
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     /// Brings a directory's quota in line with its attribute.
     pub(crate) fn follow_quota(&mut self, id: InodeId) {
         let value = self.details.get(&id).and_then(|details| details.attribute(QUOTA));

@@ -6,7 +6,7 @@ use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use core::ops::Bound::{Excluded, Included, Unbounded};
 
-use crate::chunks::{Chunk, Handle, Rules, Version};
+use crate::chunks::{Chunk, Handle, Version};
 use synod_engine::NodeId;
 
 use crate::disks::{DiskAnswer, DiskQuery};
@@ -16,7 +16,7 @@ use crate::{Answer, Deleted, Error, Holdings, InodeId, Namespace, PAGE, Query, S
 /// The number of chunks that one answer about holdings covers.
 const HOLDINGS_PAGE: usize = 4_096;
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     pub(crate) fn answer(&self, query: &Query) -> Result<Answer, Error> {
         Ok(match query {
             Query::Status(path) => Answer::Status(self.status(self.resolve(path)?)),

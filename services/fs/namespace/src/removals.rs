@@ -6,7 +6,6 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use crate::chunks::Rules;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
@@ -134,7 +133,7 @@ impl Removals {
     }
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     pub(crate) fn set_time(&mut self, now_ms: u64) {
         self.counters.now_ms = now_ms;
         // The entries of duties have no time.

@@ -8,7 +8,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::mem::take;
 
-use crate::chunks::{Handle, Rules};
+use crate::chunks::Handle;
 use synod_codec::hash_chained;
 use synod_engine::NodeId;
 
@@ -103,9 +103,9 @@ impl Repairs {
     }
 
     /// Returns the chunks to repair now, with their chains.
-    pub(crate) fn tick<R: Rules>(
+    pub(crate) fn tick(
         &mut self,
-        state: &Namespace<R>,
+        state: &Namespace,
         reports: &Reports,
         allowance_bytes: u64,
     ) -> Vec<(Handle, Vec<NodeId>)> {
@@ -145,7 +145,7 @@ impl Repairs {
         round.chains
     }
 
-    fn begin_sweeps<R: Rules>(&mut self, state: &Namespace<R>, reports: &Reports) {
+    fn begin_sweeps(&mut self, state: &Namespace, reports: &Reports) {
         let states = state.servers.iter().map(|(id, server)| {
             (*id, [!server.is_up, state.draining.contains(id), reports.is_restarting(*id)])
         });
@@ -161,7 +161,7 @@ impl Repairs {
         self.unusual = unusual;
     }
 
-    fn examine<R: Rules>(&mut self, planner: &Planner<'_, R>) {
+    fn examine(&mut self, planner: &Planner<'_>) {
         let (state, mut handles) = (planner.state, Vec::new());
         while handles.len() < SWEEP_CHUNKS
             && let Some((id, from)) = self.sweeps.pop_first()
@@ -194,9 +194,9 @@ impl Repairs {
     }
 
     /// Starts the chunk's repair if it still needs one. Returns false if it must wait for a server.
-    fn try_start<R: Rules>(
+    fn try_start(
         &mut self,
-        planner: &mut Planner<'_, R>,
+        planner: &mut Planner<'_>,
         round: &mut Round,
         (queued_as, handle): (Urgency, Handle),
     ) -> bool {
@@ -244,7 +244,7 @@ impl Repairs {
     }
 
     /// Notes a repair that starts, so that later choices count its bytes.
-    fn record<R: Rules>(&mut self, planner: &mut Planner<'_, R>, handle: Handle, chain: &[NodeId]) {
+    fn record(&mut self, planner: &mut Planner<'_>, handle: Handle, chain: &[NodeId]) {
         let chunk = &planner.state.chunks[&handle];
         let bytes = i64::from(chunk.length);
         let added = chain.iter().filter(|id| !chunk.holders.contains(id)).map(|id| (*id, bytes));

@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use core::ops::Range;
 
-use crate::chunks::{Handle, Rules};
+use crate::chunks::Handle;
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
 
@@ -153,18 +153,13 @@ impl Reports {
     }
 
     /// The number of intact copies on servers that are up.
-    pub(crate) fn available<R: Rules>(
-        &self,
-        state: &Namespace<R>,
-        handle: Handle,
-        chunk: &Stored,
-    ) -> usize {
+    pub(crate) fn available(&self, state: &Namespace, handle: Handle, chunk: &Stored) -> usize {
         let up = chunk.holders.iter().filter(|id| state.is_up(**id));
         up.filter(|id| self.is_intact(**id, handle, chunk)).count()
     }
 
     /// The number of copies on servers that are down for a planned restart.
-    pub(crate) fn awaited<R: Rules>(&self, state: &Namespace<R>, chunk: &Stored) -> usize {
+    pub(crate) fn awaited(&self, state: &Namespace, chunk: &Stored) -> usize {
         chunk.holders.iter().filter(|id| self.is_restarting(**id) && !state.is_up(**id)).count()
     }
 }

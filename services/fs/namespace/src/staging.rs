@@ -10,7 +10,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use crate::chunks::{Commit, Handle, Lease, Rules};
+use crate::chunks::{Commit, Handle, Lease};
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
 
@@ -108,7 +108,7 @@ pub struct StageRequest {
     pub avoid: Vec<NodeId>,
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     pub(crate) fn stage(
         &mut self,
         reservation: Option<ReservationId>,

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use synod_consensus::{Epoch, Index, RestoreError, StateMachine};
-use synod_engine::{NodeId, Sound};
+use synod_engine::{NodeId, Without};
 
 use crate::composites::Composites;
 use crate::disks::Disks;
@@ -57,8 +57,8 @@ impl Default for Policy {
 
 /// The master's state. A clone shares all of its large tables.
 #[derive(Clone)]
-pub struct Namespace<R = Sound> {
-    pub(crate) rules: R,
+pub struct Namespace {
+    pub(crate) rules: Without,
     pub(crate) policy: Policy,
     pub(crate) counters: Counters,
     pub(crate) servers: BTreeMap<NodeId, Server>,
@@ -149,14 +149,19 @@ pub(crate) struct Counters {
 
 impl Default for Namespace {
     fn default() -> Self {
-        Self::new(Policy::default(), Sound)
+        Self::new(Policy::default())
     }
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     /// An empty file system.
     #[must_use]
-    pub fn new(policy: Policy, rules: R) -> Self {
+    pub fn new(policy: Policy) -> Self {
+        Self::with_rules(policy, Without::default())
+    }
+
+    /// Like `new`, for simulations and tests that disable safety rules.
+    pub fn with_rules(policy: Policy, rules: Without) -> Self {
         let root = Inode::new(None, Arc::new(Access::new("synod", 0o755)), 0);
         Self {
             rules,
@@ -335,7 +340,7 @@ impl<R: Rules> Namespace<R> {
     }
 }
 
-impl<R: Rules> StateMachine for Namespace<R> {
+impl StateMachine for Namespace {
     type Response = Response;
     type Query = Query;
     type Answer = Result<Answer, Error>;
@@ -416,7 +421,7 @@ impl<R: Rules> StateMachine for Namespace<R> {
     }
 
     fn restore(&self, pieces: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError> {
-        Self::new(self.policy, self.rules).read_checkpoint(pieces)
+        Self::with_rules(self.policy, self.rules).read_checkpoint(pieces)
     }
 
     fn digest_version(&self) -> Option<u64> {

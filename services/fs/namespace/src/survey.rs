@@ -8,7 +8,7 @@ use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
 
-use crate::chunks::{Chunk, Handle, Rules};
+use crate::chunks::{Chunk, Handle};
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
 
@@ -81,7 +81,7 @@ pub struct Drain {
     pub full: Vec<NodeId>,
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     pub(crate) fn health(&self, reports: &Reports) -> Health {
         let mut health = Health { chunks: self.chunks.len() as u64, ..Health::default() };
         for (id, server) in self.servers.clone() {

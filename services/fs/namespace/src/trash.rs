@@ -7,7 +7,6 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::iter::{from_fn, once};
 
-use crate::chunks::Rules;
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
 
@@ -27,7 +26,7 @@ pub(crate) struct Trashed {
     pub(crate) uptime_ms: u64,
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     pub(crate) fn delete(&mut self, path: &Path, recursive: bool) -> Result<InodeId, Error> {
         let (root, entry) = (self.resolve(path)?, self.entry_name(path)?);
         if !recursive && self.children(root, "").next().is_some() {

@@ -7,7 +7,6 @@ use alloc::vec::Vec;
 use core::iter::from_fn;
 use core::ops::Bound::{Excluded, Unbounded};
 
-use crate::chunks::Rules;
 use serde::{Deserialize, Serialize};
 
 use crate::command::DEFAULT_GROUP;
@@ -60,7 +59,7 @@ impl Inode {
 /// A name in a directory, which may be taken or not.
 pub(crate) type EntryName<'a> = (InodeId, &'a str);
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     /// The file or directory at a path.
     #[must_use]
     pub fn find(&self, path: &Path) -> Option<InodeId> {
@@ -81,7 +80,7 @@ impl<R: Rules> Namespace<R> {
         &'a self,
         directory: InodeId,
         after: &str,
-    ) -> impl Iterator<Item = (&'a str, InodeId)> + use<'a, R> {
+    ) -> impl Iterator<Item = (&'a str, InodeId)> + use<'a> {
         let entries = self.entries.range((Excluded((directory, Arc::from(after))), Unbounded));
         entries
             .map_while(move |((parent, name), id)| (*parent == directory).then_some((&**name, *id)))
@@ -92,7 +91,7 @@ impl<R: Rules> Namespace<R> {
         &'a self,
         directory: InodeId,
         after: &str,
-    ) -> impl Iterator<Item = (&'a str, InodeId)> + use<'a, R> {
+    ) -> impl Iterator<Item = (&'a str, InodeId)> + use<'a> {
         self.children(directory, after).filter(|(name, _)| *name != SNAPSHOTS)
     }
 

@@ -7,8 +7,6 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
 
-use crate::chunks::Rules;
-
 use crate::inode::{Kind, MAX_BLOCKED, NEWEST_DELETION};
 use crate::objects::keys::displaced_name;
 use crate::removals::Remover;
@@ -49,7 +47,7 @@ fn moved(path: &Path, from: &Path, to: &Path) -> Result<Path, Error> {
     path.names().skip(from.names().count()).try_fold(to.clone(), |path, name| path.join(name))
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     pub(crate) fn undelete(&mut self, path: &Path) -> Result<InodeId, Error> {
         Ok(self.restore_deleted(path, self.newest_deletion(path)?, path)?[0])
     }

@@ -5,7 +5,6 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 
-use crate::chunks::Rules;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -94,7 +93,7 @@ impl Update {
     }
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     pub(crate) fn stat(&self, id: InodeId) -> Stat {
         let (inode, none) = (&self.inodes[&id], Details::default());
         let details = self.details.get(&id);

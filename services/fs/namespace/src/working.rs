@@ -6,7 +6,6 @@
 
 use alloc::vec::Vec;
 
-use crate::chunks::Rules;
 use crate::objects::ETAG;
 use crate::{InodeId, Namespace, Path};
 
@@ -48,7 +47,7 @@ pub fn is_reserved_key(key: &str) -> bool {
     key.split('/').any(is_working_name)
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     /// Whether the inode that has this name is a working file or folder.
     pub(crate) fn is_working(&self, name: &str, id: InodeId) -> bool {
         // Earlier releases accepted every key, and the objects of their users must stay.

@@ -12,7 +12,6 @@ use std::thread;
 use bytes::Bytes;
 use rustix::fs::{fcntl_getfl, fcntl_setfl};
 use rustix::io::{Errno, pwritev};
-use synod_engine::Sound;
 use synod_fs_client::wire::fault;
 use synod_fs_core::server::Inventory;
 use synod_fs_core::server::replicas::{Directory, Mode};
@@ -123,18 +122,12 @@ fn path_in(dir: &Path, handle: Handle) -> PathBuf {
 #[must_use]
 pub fn live_bytes(dir: &Path, chunk: &Chunk) -> (PathBuf, Vec<Range<usize>>) {
     let path = path_in(dir, chunk.handle);
-    let replica =
-        File::open(&path).ok().and_then(|file| Replica::open(ChunkFile(file), Sound).ok());
+    let replica = File::open(&path).ok().and_then(|file| Replica::open(ChunkFile(file)).ok());
     (path, replica.map(|replica| replica.places(chunk.stamp)).unwrap_or_default())
 }
 
 impl Directory for ChunkDirectory {
     type File = ChunkFile;
-    type Rules = Sound;
-
-    fn rules(&self) -> Sound {
-        Sound
-    }
 
     fn inventory(&self) -> impl DerefMut<Target = Inventory> {
         lock(&self.inventory)
@@ -195,7 +188,7 @@ impl Directory for ChunkDirectory {
         tracing::warn!(chunk = %handle, %fault, "a chunk cannot be served");
 
         // A replica without its header looks like one that has only missed a write.
-        let replica = || Replica::open(self.open(handle, Mode::Read)?, Sound);
+        let replica = || Replica::open(self.open(handle, Mode::Read)?);
         if *fault == Fault::Damaged || replica().is_ok_and(|replica| replica.has_broken_header()) {
             self.damage.add(&self.path_of(handle));
         }
@@ -306,7 +299,7 @@ mod tests {
     #[test]
     fn direct_and_cached_writes_to_one_chunk_leave_both_of_its_states_intact() {
         let (file, mut rng) = (tempfile::tempfile().unwrap(), Random::new(1));
-        let open = || Replica::open(ChunkFile(file.try_clone().unwrap()), Sound).unwrap();
+        let open = || Replica::open(ChunkFile(file.try_clone().unwrap())).unwrap();
         let edits = [
             // The reads after this write leave pages in the cache that the third write replaces.
             (0, piece(&mut rng)),

@@ -11,7 +11,6 @@ use std::sync::{Condvar, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use synod_engine::Sound;
 use synod_fs_client::wire::fault;
 use synod_fs_core::server::journal::{self, Journal, Record, Shape};
 use synod_fs_core::server::replicas::{Directory, Mode};
@@ -296,7 +295,7 @@ impl JournalFile {
     }
 
     fn checkpoint_in(&self, file: &File, directory: &ChunkDirectory) -> Result<bool, Fault> {
-        let Some(handles) = lock(&self.state).journal.begin_checkpoint(&Sound) else {
+        let Some(handles) = lock(&self.state).journal.begin_checkpoint() else {
             return Ok(false);
         };
         directory.sync_chunks(&handles)?;

@@ -1,6 +1,5 @@
 //! The file system in a node: a copy of the master, a chunk server, and WebHDFS.
 
-use synod_engine::Sound;
 use synod_error::ErrorMessage;
 use synod_fs_namespace::{Maintenance, Namespace};
 use synod_http::{Hosted, Needs};
@@ -33,7 +32,7 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMes
     let (cluster, id, group) = (base.node.cluster, base.node.node, service.group);
     let config = Config::read(&base.node.dir)?;
     let store = Store::open(&config, cluster, id)?.with_reserve(&config, base.reserve.clone());
-    let empty = Namespace::new(config.policy(), Sound);
+    let empty = Namespace::new(config.policy());
     base.front(move |node, file| {
         let Some(address) = file.me().http.clone() else {
             // A joining node hosts every service, though its cluster may have no file system.

@@ -64,7 +64,6 @@ mod tests {
     use std::time::Duration;
 
     use synod_consensus::{Index, StateMachine};
-    use synod_engine::Sound;
     use synod_fs_namespace::chunks::RequestId;
     use synod_fs_namespace::{Change, Entry, Path, Policy};
 
@@ -76,7 +75,7 @@ mod tests {
 
     #[test]
     fn a_request_outlasts_its_timeout_under_a_flood_of_new_clients() {
-        let mut state = Namespace::new(Policy::default(), Sound);
+        let mut state = Namespace::new(Policy::default());
         let apply = |state: &mut Namespace, command| {
             state.apply(Index::ZERO, &Entry { now_ms: 0, command }.encode()).ok();
         };

@@ -7,10 +7,10 @@ use synod_consensus::StateMachine;
 use synod_engine::Violation;
 use synod_error::{ErrorMessage, bail};
 use synod_fs_namespace::chunks::{Handle, Lease};
-use synod_fs_namespace::{Answer, InodeId, Query};
+use synod_fs_namespace::{Answer, InodeId, Namespace, Query};
 
 use crate::disk::CHUNK_BYTES;
-use crate::master::{Indirect, State};
+use crate::master::Indirect;
 use crate::world::World;
 
 /// Size of a cell. Neither blocks nor chunks are a multiple of it.
@@ -128,7 +128,7 @@ impl Checker {
 impl World {
     /// Checks that all users are done, that each chunk has three equal and correct copies, and that
     /// no garbage is left.
-    pub(crate) fn check_recovered(&self, master: &State) -> Result<(), ErrorMessage> {
+    pub(crate) fn check_recovered(&self, master: &Namespace) -> Result<(), ErrorMessage> {
         let (recorded, disks) = (self.checker.borrow(), self.disks.borrow());
         let (mut contents, mut lacking) = (BTreeMap::new(), None);
         for file in recorded.files() {
@@ -178,7 +178,7 @@ impl World {
         checker.violation.map_or(Ok(()), |violation| Err(ErrorMessage::new(violation)))
     }
 
-    fn check_no_garbage(&self, master: &State) -> Result<(), ErrorMessage> {
+    fn check_no_garbage(&self, master: &Namespace) -> Result<(), ErrorMessage> {
         for (id, disk) in self.disks.borrow().iter() {
             let answer = master.read(&Query::Holdings(*id, Handle::default()));
             let Ok(Answer::Holdings(holdings)) = answer else { unreachable!("{answer:?}") };

@@ -59,12 +59,12 @@ impl Disk {
 
     /// Reads a whole chunk without marking damage.
     pub(crate) fn inspect(&self, chunk: &Chunk, rules: Without) -> Result<Bytes, Fault> {
-        Replica::open(self.open(chunk.handle)?, rules)?.read(chunk.stamp, 0..CHUNK_BYTES)
+        Replica::with_rules(self.open(chunk.handle)?, rules)?.read(chunk.stamp, 0..CHUNK_BYTES)
     }
 
     /// The stamps of the two states of a chunk, the older first. `None` without a copy of it.
     pub(crate) fn stamps(&self, handle: Handle) -> Option<[Stamp; 2]> {
-        Some(Replica::open(self.open(handle).ok()?, Without::default()).ok()?.stamps())
+        Some(Replica::open(self.open(handle).ok()?).ok()?.stamps())
     }
 
     /// Changes the first byte of each chunk, in both of its states.
@@ -177,7 +177,6 @@ impl ChunkServer {
 
 impl Directory for ChunkServer {
     type File = ChunkFile;
-    type Rules = Without;
 
     fn rules(&self) -> Without {
         self.world.rules

@@ -5,7 +5,6 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use synod_engine::Without;
 use synod_fs_core::client::fence::Fence;
 use synod_fs_core::client::write::{LeaseCache, Piece};
 use synod_fs_namespace::chunks::{Position, RequestId};
@@ -35,7 +34,7 @@ struct Mount {
     client: Client,
     /// The session that the mount believes to have.
     session: Option<SessionId>,
-    fence: Fence<Without>,
+    fence: Fence,
     leases: LeaseCache,
     /// The same on all mounts, since locks of different families do not conflict.
     family: LockFamily,
@@ -56,7 +55,7 @@ impl World {
                 world: self.clone(),
                 client: Client::new(self, None, REQUEST_TIMEOUT),
                 session: None,
-                fence: Fence::new(self.rules),
+                fence: Fence::with_rules(self.rules),
                 leases: LeaseCache::default(),
                 family,
                 locked,

@@ -41,7 +41,7 @@ impl ChunkServer {
     pub(crate) async fn make_checkpoints(self: Rc<Self>) {
         loop {
             self.world.sleep_ms(CHECKPOINT_INTERVAL_MS).await;
-            let handles = self.journal.borrow_mut().begin_checkpoint(&self.world.rules);
+            let handles = self.journal.borrow_mut().begin_checkpoint();
             let Some(handles) = handles else { continue };
             self.world.sleep_ms(100).await;
             if self.sync_chunks(&handles).is_ok() {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use synod_engine::{Instant, Without};
+use synod_engine::Instant;
 use synod_fs_core::Error;
 use synod_fs_core::client::locks::{FileLocks, Step};
 use synod_fs_namespace::chunks::RequestId;
@@ -33,7 +33,7 @@ struct Locker {
     world: Rc<World>,
     client: Client,
     session: SessionId,
-    files: BTreeMap<InodeId, FileLocks<Without>>,
+    files: BTreeMap<InodeId, FileLocks>,
     granted: Rc<RefCell<Granted>>,
 }
 
@@ -108,7 +108,7 @@ impl Locker {
         }
     }
 
-    fn locks(&mut self, file: InodeId) -> &mut FileLocks<Without> {
+    fn locks(&mut self, file: InodeId) -> &mut FileLocks {
         self.files.get_mut(&file).expect("each mount has all files")
     }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use synod_consensus::{Epoch, Index, RestoreError, StateMachine};
-use synod_engine::{NodeId, Without};
+use synod_engine::NodeId;
 use synod_fs_core::server::audit::Locations;
 use synod_fs_namespace::chunks::{Chunk, Handle, Stamp};
 use synod_fs_namespace::packs::{Leftovers, Plan};
@@ -15,11 +15,10 @@ use synod_sim::replicated::Replica;
 
 pub(crate) const MASTERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
-pub(crate) type State = Namespace<Without>;
 pub(crate) type MasterNode = Replica<Master, Maintenance>;
 
 #[derive(Clone)]
-pub(crate) struct Master(pub(crate) State);
+pub(crate) struct Master(pub(crate) Namespace);
 
 #[derive(Clone)]
 pub(crate) enum Lookup {
@@ -45,7 +44,7 @@ pub(crate) enum Indirect {
 
 impl Indirect {
     pub(crate) fn find(
-        state: &State,
+        state: &Namespace,
         handle: Handle,
         stamp: Stamp,
         range: &Range<u32>,
@@ -63,7 +62,7 @@ impl StateMachine for Master {
     type Response = Response;
     type Query = Lookup;
     type Answer = Found;
-    type Frozen = State;
+    type Frozen = Namespace;
 
     fn apply(&mut self, index: Index, command: &[u8]) -> Response {
         self.0.apply(index, command)
@@ -84,12 +83,12 @@ impl StateMachine for Master {
         }
     }
 
-    fn freeze(&self) -> State {
+    fn freeze(&self) -> Namespace {
         self.0.freeze()
     }
 
-    fn chunks(frozen: &State) -> impl Iterator<Item = Bytes> {
-        State::chunks(frozen)
+    fn chunks(frozen: &Namespace) -> impl Iterator<Item = Bytes> {
+        Namespace::chunks(frozen)
     }
 
     fn restore(&self, pieces: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError> {
@@ -105,23 +104,23 @@ impl Duties<Master> for Maintenance {
     type Timer = ();
 
     fn begin(epoch: Epoch) -> Option<Bytes> {
-        <Self as Duties<State>>::begin(epoch)
+        <Self as Duties<Namespace>>::begin(epoch)
     }
 
     fn has_begun(master: &Master, epoch: Epoch) -> bool {
-        <Self as Duties<State>>::has_begun(&master.0, epoch)
+        <Self as Duties<Namespace>>::has_begun(&master.0, epoch)
     }
 
     fn start(master: &Master, orders: &mut Orders<()>) -> Self {
-        <Self as Duties<State>>::start(&master.0, orders)
+        <Self as Duties<Namespace>>::start(&master.0, orders)
     }
 
     fn applied(&mut self, response: &Response, orders: &mut Orders<()>) {
-        <Self as Duties<State>>::applied(self, response, orders);
+        <Self as Duties<Namespace>>::applied(self, response, orders);
     }
 
     fn fired(&mut self, master: &Master, (): (), orders: &mut Orders<()>) {
-        <Self as Duties<State>>::fired(self, &master.0, (), orders);
+        <Self as Duties<Namespace>>::fired(self, &master.0, (), orders);
     }
 
     fn asked(
@@ -131,6 +130,6 @@ impl Duties<Master> for Maintenance {
         orders: &mut Orders<()>,
     ) -> Option<Found> {
         let Lookup::Query(query) = lookup else { return None };
-        <Self as Duties<State>>::asked(self, &master.0, query, orders).map(Found::Answer)
+        <Self as Duties<Namespace>>::asked(self, &master.0, query, orders).map(Found::Answer)
     }
 }

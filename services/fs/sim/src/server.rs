@@ -96,7 +96,7 @@ impl ChunkServer {
             client: Client::new(world, Some(id), MASTER_TIMEOUT),
             buffers: RefCell::default(),
             primaries: RefCell::new(Primaries::new(id, SIZES, seed)),
-            journal: RefCell::new(Journal::new(SHAPE, seed)),
+            journal: RefCell::new(Journal::with_rules(SHAPE, seed, world.rules)),
         });
         if world.wants_level_7 {
             server.replay_journal();

@@ -85,7 +85,7 @@ pub fn run(plan: Plan, rules: Without) -> Run {
         Options::from([("snapshot_every".into(), snapshot_every), ("keep_log_bytes".into(), 500)]);
     let config = |id| Raft::founded(id, &MASTERS, &options, Sound).expect("the options are valid");
     let policy = Policy { silence_ms: 2_000, trash_ms: 1_000, ..Policy::default() };
-    let master = Replicated::new(Master(Namespace::new(policy, rules)));
+    let master = Replicated::new(Master(Namespace::with_rules(policy, rules)));
     let environment = Environment::new(&plan, rules);
     let mut cluster =
         Cluster::new(plan, MASTERS.map(|id| (id, config(id))), master, Unchecked, environment);

@@ -6,7 +6,7 @@
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use synod_engine::Sound;
+use synod_engine::Without;
 use synod_fs_namespace::InodeId;
 use synod_fs_namespace::chunks::Rules;
 use synod_fs_namespace::inode::{Lock, LockFamily, LockMode, SessionId};
@@ -22,14 +22,14 @@ struct Hold {
 
 /// The holders of locks on one mount.
 #[derive(Default)]
-pub struct Fence<R = Sound> {
-    rules: R,
+pub struct Fence {
+    rules: Without,
     holds: BTreeMap<(InodeId, LockFamily, u64), Hold>,
 }
 
-impl<R: Rules> Fence<R> {
-    /// No holders.
-    pub fn new(rules: R) -> Self {
+impl Fence {
+    /// Like `default`, for simulations and tests that disable safety rules.
+    pub fn with_rules(rules: Without) -> Self {
         Self { rules, holds: BTreeMap::new() }
     }
 
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn a_process_is_bound_until_it_has_freed_its_last_range() {
-        let mut fence = Fence::new(Sound);
+        let mut fence = Fence::default();
         fence.set(FILE, 1, lock(OLD, LockMode::Shared, 0, 9), Some(OLD));
         fence.set(FILE, 1, lock(OLD, LockMode::Free, 0, 4), Some(OLD));
         assert_eq!([100, 101].map(|process| session_of(&fence, process)), [Some(OLD), None]);
@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn only_closing_ends_the_fence_of_a_lost_lock() {
-        let mut fence = Fence::new(Sound);
+        let mut fence = Fence::default();
         fence.set(FILE, 1, lock(OLD, LockMode::Exclusive, 0, 9), Some(OLD));
         fence.set(InodeId(2), 2, lock(NEW, LockMode::Exclusive, 0, 9), Some(NEW));
         for mode in [LockMode::Free, LockMode::Exclusive, LockMode::Free] {

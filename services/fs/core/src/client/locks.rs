@@ -6,7 +6,7 @@
 
 use alloc::vec::Vec;
 
-use synod_engine::Sound;
+use synod_engine::Without;
 use synod_fs_namespace::InodeId;
 use synod_fs_namespace::chunks::Rules;
 use synod_fs_namespace::inode::{
@@ -37,8 +37,8 @@ pub enum Step {
 }
 
 /// The locks that one session holds on one file. The driver runs one request at a time.
-pub struct FileLocks<R = Sound> {
-    rules: R,
+pub struct FileLocks {
+    rules: Without,
     file: InodeId,
     session: SessionId,
     locks: Vec<Lock>,
@@ -49,13 +49,11 @@ impl FileLocks {
     /// No locks.
     #[must_use]
     pub fn new(file: InodeId, session: SessionId) -> Self {
-        Self::with_rules(file, session, Sound)
+        Self::with_rules(file, session, Without::default())
     }
-}
 
-impl<R: Rules> FileLocks<R> {
-    /// Like `new`, for the simulator.
-    pub fn with_rules(file: InodeId, session: SessionId, rules: R) -> Self {
+    /// Like `new`, for simulations and tests that disable safety rules.
+    pub fn with_rules(file: InodeId, session: SessionId, rules: Without) -> Self {
         Self { rules, file, session, locks: Vec::new(), state: State::Remote }
     }
 

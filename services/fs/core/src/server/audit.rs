@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 use core::mem::take;
 
 use synod_engine::NodeId;
-use synod_fs_namespace::chunks::{Chunk, Fault, Handle, Rules, Version};
+use synod_fs_namespace::chunks::{Chunk, Fault, Handle, Version};
 use synod_fs_namespace::{Command, Holdings, Namespace, PAGE, UNACCOUNTED};
 
 use super::Inventory;
@@ -85,7 +85,7 @@ enum Location {
 }
 
 impl Location {
-    fn find<R: Rules>(state: &Namespace<R>, handle: Handle) -> Self {
+    fn find(state: &Namespace, handle: Handle) -> Self {
         if state.is_unaccounted(handle) {
             return Self::Unaccounted;
         }
@@ -111,7 +111,7 @@ impl Location {
 
 impl Locations {
     /// Looks `handles` up in `state`.
-    pub fn find<R: Rules>(state: &Namespace<R>, handles: &[Handle]) -> Self {
+    pub fn find(state: &Namespace, handles: &[Handle]) -> Self {
         let locate = |&handle| (handle, Location::find(state, handle));
         let chunks = handles.iter().map(locate).collect();
         Self { may_offer: state.is_upgraded(), chunks }

@@ -24,6 +24,7 @@ use core::mem::swap;
 
 use bytes::Bytes;
 use synod_codec::{decode, encode, hash_chained};
+use synod_engine::Without;
 use synod_fs_namespace::chunks::{Fault, Handle, Medium, Rules, Stamp};
 
 use super::replicas::{self, Directory};
@@ -57,6 +58,7 @@ impl Shape {
 
 /// The state of a journal. The driver owns its file, and syncs it.
 pub struct Journal {
+    rules: Without,
     shape: Shape,
     open: Half,
     closed: Half,
@@ -77,8 +79,13 @@ impl Journal {
     /// An empty journal. `seed` is drawn at random, so that no contents can imitate a record.
     #[must_use]
     pub fn new(shape: Shape, seed: u64) -> Self {
+        Self::with_rules(shape, seed, Without::default())
+    }
+
+    /// Like `new`, for simulations and tests that disable safety rules.
+    pub fn with_rules(shape: Shape, seed: u64, rules: Without) -> Self {
         let closed = Half { start: shape.half_bytes, ..Half::default() };
-        Self { shape, open: Half::default(), closed, last_generation: seed }
+        Self { rules, shape, open: Half::default(), closed, last_generation: seed }
     }
 
     /// Writes the files of all records again. They stay journaled until their checkpoint.
@@ -168,12 +175,17 @@ impl Journal {
 
     /// Closes a half, unless one is closed. Returns the chunks whose files and names must be synced
     /// before [`end_checkpoint`](Self::end_checkpoint), or `None` if there is no record.
-    pub fn begin_checkpoint(&mut self, rules: &impl Rules) -> Option<Vec<Handle>> {
+    pub fn begin_checkpoint(&mut self) -> Option<Vec<Handle>> {
         if !self.is_checkpoint_due() {
             swap(&mut self.open, &mut self.closed);
         }
-        let handles = self.closed.unsynced.iter().filter(|_| rules.checkpoint_syncs_chunks());
-        self.is_checkpoint_due().then(|| handles.copied().collect())
+        if !self.is_checkpoint_due() {
+            return None;
+        }
+        if !self.rules.checkpoint_syncs_chunks() {
+            return Some(Vec::new());
+        }
+        Some(self.closed.unsynced.iter().copied().collect())
     }
 
     /// Frees the closed half.

@@ -6,6 +6,7 @@
 use core::ops::{DerefMut, Range};
 
 use bytes::Bytes;
+use synod_engine::Without;
 use synod_fs_namespace::chunks::{
     Chunk, Fault, Handle, Medium, Mutation, Replica, Rules, Stamp, Version,
 };
@@ -27,11 +28,11 @@ pub enum Mode {
 pub trait Directory {
     /// An open file.
     type File: Medium;
-    /// The type of the safety rules.
-    type Rules: Rules;
 
-    /// The safety rules in force.
-    fn rules(&self) -> Self::Rules;
+    /// The safety rules that are disabled. Only the simulator overrides this.
+    fn rules(&self) -> Without {
+        Without::default()
+    }
     /// Borrows the index. The borrow ends before any file is touched.
     fn inventory(&self) -> impl DerefMut<Target = Inventory>;
     /// Opens the file of a chunk. A missing file is [`Fault::Stale`].
@@ -136,7 +137,7 @@ fn create(
 ) -> Result<(), Fault> {
     let Mutation { handle, stamp, .. } = *mutation;
     let mut file = directory.open(handle, Mode::Create)?;
-    Replica::open(Unsynced(&mut file), directory.rules())?.prepare(mutation, edits)?;
+    Replica::with_rules(Unsynced(&mut file), directory.rules())?.prepare(mutation, edits)?;
 
     let is_journaled = || matches!(edits, [(0, bytes)] if directory.journal(handle, stamp, bytes));
     if directory.rules().mutation_is_synced() && !is_journaled() {
@@ -156,7 +157,7 @@ pub(super) fn restore(
 ) -> Result<(), Fault> {
     directory.inventory().present.insert(handle);
     let mut file = directory.open(handle, Mode::Create)?;
-    let [_, newest] = Replica::open(Unsynced(&mut file), directory.rules())?.stamps();
+    let [_, newest] = Replica::with_rules(Unsynced(&mut file), directory.rules())?.stamps();
     if newest != stamp && !newest.precedes(stamp) {
         return Ok(());
     }
@@ -211,6 +212,6 @@ fn open<D: Directory>(
     directory: &D,
     handle: Handle,
     mode: Mode,
-) -> Result<Replica<D::File, D::Rules>, Fault> {
-    Replica::open(directory.open(handle, mode)?, directory.rules())
+) -> Result<Replica<D::File>, Fault> {
+    Replica::with_rules(directory.open(handle, mode)?, directory.rules())
 }

@@ -16,6 +16,7 @@ use core::ops::Range;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_codec::{decode, encode, hash};
+use synod_engine::Without;
 
 use crate::chunks::{BLOCK_BYTES, CHUNK_BYTES, Fault, Mutation, Rules, Stamp, Version};
 
@@ -43,10 +44,10 @@ pub trait Medium {
 }
 
 /// A copy of a chunk. Changing it requires exclusive access to the medium.
-pub struct Replica<M, R> {
+pub struct Replica<M> {
     medium: M,
     headers: [Header; 2],
-    rules: R,
+    rules: Without,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -81,12 +82,17 @@ fn checksum(bytes: &[u8]) -> [u8; 8] {
     hash(bytes).to_le_bytes()
 }
 
-impl<M: Medium, R: Rules> Replica<M, R> {
+impl<M: Medium> Replica<M> {
     /// Nine bytes for each block and room for the rest: three pages of a real file.
     const HEADER_BYTES: usize = 12 * M::BLOCKS;
 
     /// Reads the headers. One that is missing, torn or damaged counts as that of the empty chunk.
-    pub fn open(medium: M, rules: R) -> Result<Self, Fault> {
+    pub fn open(medium: M) -> Result<Self, Fault> {
+        Self::with_rules(medium, Without::default())
+    }
+
+    /// Like `open`, for simulations and tests that disable safety rules.
+    pub fn with_rules(medium: M, rules: Without) -> Result<Self, Fault> {
         let mut bytes = vec![0; 2 * Self::HEADER_BYTES];
         medium.read(0, &mut bytes)?;
         let header = |side| Header::from_bytes(&bytes[side * Self::HEADER_BYTES..]);
@@ -95,7 +101,7 @@ impl<M: Medium, R: Rules> Replica<M, R> {
 
     /// Makes a replica of fetched contents on an empty medium. It may take the place of one that
     /// [admits](Self::admits) the mutation for which they were fetched.
-    pub fn create(medium: M, rules: R, stamp: Stamp, contents: Bytes) -> Result<(), Fault> {
+    pub fn create(medium: M, rules: Without, stamp: Stamp, contents: Bytes) -> Result<(), Fault> {
         Self { medium, headers: Default::default(), rules }.build(0, stamp, &[(0, contents)])
     }
 

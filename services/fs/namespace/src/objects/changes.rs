@@ -23,7 +23,7 @@ const DRAFT_MS: u64 = 3_600_000;
 
 type Changed = Result<Vec<InodeId>, InodeError>;
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     pub(crate) fn change_objects(&mut self, op: ObjectOp) -> Changed {
         match op {
             ObjectOp::MakeBucket(path, owner, attributes) => {

@@ -4,8 +4,6 @@
 
 use alloc::string::String;
 
-use crate::chunks::Rules;
-
 use super::keys::{displaced_name, escape, is_plain};
 use crate::removals::Remover;
 use crate::tree::EntryName;
@@ -21,7 +19,7 @@ const HIDDEN_ACCESSED_MS: u64 = 4;
 /// Maximum number of directories that a listing searches for a key below one common prefix.
 const MAX_SEARCHED: usize = 10_000;
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     pub(crate) fn add_prefix(&mut self, entry: EntryName<'_>, owner: &str) -> InodeId {
         let id = self.add(entry, None, Access::new(owner, PREFIX_MODE));
         if self.has_level_6 {

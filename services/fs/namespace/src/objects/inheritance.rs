@@ -4,7 +4,6 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::chunks::Rules;
 use bytes::Bytes;
 
 use super::{ACL, PREFIX, TAGS};
@@ -27,7 +26,7 @@ pub fn is_inherited(name: &str, value: &[u8], is_directory: bool) -> bool {
     }
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     /// Removes the attributes that [are not inherited](is_inherited).
     pub(crate) fn drop_settings(&mut self, id: InodeId) {
         if !self.has_level_6 {

@@ -12,8 +12,6 @@ use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use crate::chunks::Rules;
-
 use crate::inode::Kind;
 use crate::{InodeId, Namespace, Path, SNAPSHOTS};
 
@@ -86,7 +84,7 @@ pub(crate) fn label(name: &str, is_directory: bool) -> Option<Arc<str>> {
     unescape(name).or_else(of_directory).map(Into::into)
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     /// The inode at the end of these names.
     pub(super) fn follow(&self, from: InodeId, names: &[String]) -> Option<InodeId> {
         names.iter().try_fold(from, |directory, name| self.lookup((directory, name)))

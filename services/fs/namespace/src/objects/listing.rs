@@ -12,8 +12,6 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::ops::Bound::{Excluded, Included, Unbounded};
 
-use crate::chunks::Rules;
-
 use super::keys::{AFTER_MARK, MARK, MIN_PIECE_BYTES};
 use super::{MAX_KEY_BYTES, MAX_PAGE, ObjectAnswer, Page};
 use crate::inode::Kind;
@@ -47,14 +45,14 @@ struct Stream<'a> {
 type Head = (String, Role, InodeId, Option<usize>);
 
 /// The entries of a bucket from one key on.
-struct Merge<'a, R> {
-    state: &'a Namespace<R>,
+struct Merge<'a> {
+    state: &'a Namespace,
     heap: BinaryHeap<Reverse<Head>>,
     streams: Vec<Stream<'a>>,
 }
 
-impl<'a, R: Rules> Merge<'a, R> {
-    fn from(state: &'a Namespace<R>, bucket: InodeId, first: &str) -> Self {
+impl<'a> Merge<'a> {
+    fn from(state: &'a Namespace, bucket: InodeId, first: &str) -> Self {
         let mut merge = Self { state, heap: BinaryHeap::new(), streams: Vec::new() };
 
         // A directory whose label is a prefix of `first` sorts before it, and can hold later keys.
@@ -148,12 +146,12 @@ impl Page {
     }
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     fn labels_from<'a>(
         &'a self,
         directory: InodeId,
         first: &str,
-    ) -> impl Iterator<Item = (&'a str, InodeId)> + use<'a, R> {
+    ) -> impl Iterator<Item = (&'a str, InodeId)> + use<'a> {
         let labels = self.labels.range((directory, Arc::from(first), InodeId(0))..);
         labels
             .map_while(move |(parent, label, id)| (*parent == directory).then_some((&**label, *id)))

@@ -8,7 +8,6 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::chunks::Rules;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -193,7 +192,7 @@ fn actions_of(acl: Acl) -> &'static [Action] {
     }
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     /// Brings the set `published` in line with the value of an inode's attribute [`ACL`].
     pub(crate) fn follow_acl(&mut self, id: InodeId, value: Option<&Bytes>) {
         if value.is_some_and(|value| is_granting(value)) {

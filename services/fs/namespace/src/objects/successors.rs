@@ -8,7 +8,6 @@
 
 use alloc::sync::Arc;
 
-use crate::chunks::Rules;
 use imbl::{OrdMap, OrdSet};
 
 use super::ACL;
@@ -92,7 +91,7 @@ fn is_scratch(name: &str, mode: u16) -> bool {
     !is_shared && (name.starts_with('.') || name.starts_with("tmp") || !name.contains('.'))
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     fn is_private_file(&self, id: InodeId) -> bool {
         self.details.get(&id).is_some_and(has_private_acl) && !self.inodes[&id].is_directory()
     }

@@ -3,7 +3,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::chunks::{CHUNK_BYTES, Rules};
+use crate::chunks::CHUNK_BYTES;
 use imbl::OrdMap;
 
 use super::keys::label;
@@ -43,7 +43,7 @@ fn heap_bytes(name: &UploadName, upload: &Upload) -> usize {
     (1 << 10) + name.1.len() + attributes.sum::<usize>()
 }
 
-impl<R: Rules> Namespace<R> {
+impl Namespace {
     /// The number of multipart uploads that have not ended.
     #[must_use]
     pub fn upload_count(&self) -> usize {

@@ -16,7 +16,7 @@ use synod_fs_namespace::{
 use synod_replica::Replica;
 
 use super::MASTER;
-use crate::master::{Lookup, Master, State};
+use crate::master::{Lookup, Master};
 use crate::network::{Label, MasterReply, MasterRequest};
 use crate::world::{World, servers};
 
@@ -27,11 +27,11 @@ pub(crate) struct LoneMaster {
 
 impl LoneMaster {
     pub(super) fn new(rules: Without) -> Self {
-        let state = Namespace::new(Policy { silence_ms: 4_000, ..Policy::default() }, rules);
+        let state = Namespace::with_rules(Policy { silence_ms: 4_000, ..Policy::default() }, rules);
         Self { replica: Replica::new(Master(state), Index::ZERO), epoch: Epoch::default() }
     }
 
-    pub(super) fn state(&self) -> &State {
+    pub(super) fn state(&self) -> &Namespace {
         &self.replica.state().0
     }
 
