@@ -3,7 +3,7 @@
 //! The master takes contents only for a file that is empty, and then revokes its leases. Of several
 //! clients that write at once, one therefore comes first, and the others write as usual.
 //!
-//! Next: `namespace/src/logged.rs`.
+//! Next: `namespace/src/tables/chunks/logged.rs`.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

@@ -1,10 +1,19 @@
 //! The facts by which a server accepts or refuses a command before the log. No result of applying a
 //! command depends on them, so old logs replay to the same state.
 
-use crate::chunks::RequestId;
-use crate::inode::Op;
-use crate::objects::{Body, ObjectOp};
-use crate::{Change, Command, Namespace, Path, Response};
+use crate::chunks::{Handle, Lease, RequestId};
+use crate::features::Feature;
+use crate::inode::{Op, Renewal};
+use crate::memory::{OPEN_FILE_BYTES, SLOT_BYTES};
+use crate::objects::ObjectOp;
+use crate::paths::MAX_SNAPSHOT_ROWS;
+use crate::{Change, Command, InodeId, Namespace, Path, Response};
+
+/// Memory that the paths in the trash may take beyond the quota, and so may the lists of open files.
+/// Deleting and reading need them, and must work on a full node.
+const ALLOWANCE_BYTES: usize = 16 << 20;
+/// The part of the allowance that one renewal may take. Renewals in flight do not see each other.
+const RENEWAL_ALLOWANCE_BYTES: usize = 64 << 10;
 
 impl Command {
     /// The id by which a repeat of this command is recognized.
@@ -70,6 +79,31 @@ impl Op {
 }
 
 impl Namespace {
+    /// Whether the log has shown that every member can read [`Command::Adopt`](crate::Command).
+    #[must_use]
+    pub fn is_upgraded(&self) -> bool {
+        self.context.has(Feature::Draining)
+    }
+
+    /// Whether the log has shown that every member can read the commands for inodes and disks.
+    #[must_use]
+    pub fn is_extended(&self) -> bool {
+        self.context.has(Feature::Inodes)
+    }
+
+    /// Whether the log has raised every flag that requests need.
+    #[must_use]
+    pub fn has_all_flags(&self) -> bool {
+        let needed = [Feature::Draining, Feature::Inodes, Feature::Arrivals, Feature::Staging];
+        needed.into_iter().all(|feature| self.context.has(feature))
+    }
+
+    /// Whether the log has raised the one flag that waits for the end of an upgrade from 0.1.5.
+    #[must_use]
+    pub fn has_level_8(&self) -> bool {
+        self.context.has(Feature::Delegations)
+    }
+
     /// The response to a command that has been applied before.
     #[must_use]
     pub fn earlier_response(&self, command: &Command) -> Option<Response> {
@@ -79,76 +113,116 @@ impl Namespace {
     /// The number of sessions that have written since the table last forgot some.
     #[must_use]
     pub fn young_sessions(&self) -> usize {
-        self.sessions.young.len()
+        self.sessions.young_count()
     }
 
     /// Whether enough chunk servers have room for a write.
     #[must_use]
     pub fn takes_chunks(&self) -> bool {
-        let mut open = self.servers.values().filter(|server| server.is_up && !server.is_full);
-        open.next().is_some_and(|first| first.is_alone || open.next().is_some())
+        self.servers.takes_chunks()
+    }
+
+    /// Whether full chunk servers call for reclaiming space.
+    #[must_use]
+    pub fn lacks_space(&self) -> bool {
+        self.servers.lacks_space()
+    }
+
+    /// Whether the tree at `from` would have a path beyond the limit if it were at `to`. Only the
+    /// first entries of a large tree are examined.
+    #[must_use]
+    pub fn is_too_deep_at(&self, from: &Path, to: &Path) -> bool {
+        self.tree.is_too_deep_at(from, to)
+    }
+
+    /// Whether this chunk is one of the file's.
+    #[must_use]
+    pub fn has_chunk(&self, file: InodeId, handle: Handle) -> bool {
+        self.chunks.slots_of(file, 0).any(|(_, other)| other == handle)
+    }
+
+    /// Whether this lease is in force, for a write to the file, and builds on nothing but the file's own chunk.
+    #[must_use]
+    pub fn has_granted(&self, file: InodeId, lease: &Lease) -> bool {
+        self.leases.get(lease.handle).is_some_and(|grant| {
+            (grant.version, &grant.chain) == (lease.version, &lease.chain)
+                && grant.slot.is_some_and(|(of, _)| of == file)
+                && self.chunks.base_handle(lease.handle, grant.slot) == lease.base.handle
+        })
     }
 
     /// Whether the trash has a deletion at or below `path`.
     #[must_use]
     pub fn has_trash_below(&self, path: &Path) -> bool {
-        self.trash.values().any(|trashed| trashed.path.starts_with(path))
+        self.trash.below(path, 0).next().is_some()
     }
 
     /// Whether the next ticks will free files that were deleted.
     #[must_use]
     pub fn is_freeing(&self) -> bool {
-        let open = self.mounts.sessions.values().map(|session| session.open.len());
-        self.mounts.orphans.len() > open.sum()
-            || !self.freeing.is_empty()
+        self.trash.orphan_count() > self.mounts.open_count()
+            || self.trash.next_to_free().is_some()
             || self.shortened_trash_ms().is_some()
     }
 
     /// The number of deleted files and of parts. Chunk servers free space soon after it falls.
     #[must_use]
     pub fn nameless_count(&self) -> usize {
-        self.trash.len() + self.mounts.orphans.len() + self.uploads.parts.len()
+        self.trash.deletion_count() + self.trash.orphan_count() + self.objects.part_count()
+    }
+
+    /// Whether the directory at this path has a quota of its own.
+    #[must_use]
+    pub fn has_quota(&self, path: &Path) -> bool {
+        self.tree.find(path).is_some_and(|id| self.tree.quota(id).is_some())
     }
 
     /// Whether an open upload may count towards a quota.
     #[must_use]
     pub fn has_limited_uploads(&self) -> bool {
-        !self.quotas.is_empty() && !self.uploads.open.is_empty()
+        self.tree.has_quotas() && self.objects.upload_count() > 0
     }
 
     /// Whether a part or an object would exceed a quota, together with the parts of open uploads.
     #[must_use]
     pub fn exceeds_quota(&self, op: &ObjectOp) -> bool {
-        let size = |id| self.inodes.get(&id).map_or(0, |inode| inode.size);
-        let (key, added_bytes) = match op {
-            ObjectOp::PutPart(key, upload, number, draft, _) => {
-                let replaced = self.uploads.parts.get(&(*upload, *number)).copied();
-                (key, size(*draft).saturating_sub(replaced.map_or(0, size)))
+        self.limits().is_exceeded_by(op)
+    }
+
+    /// An estimate of the memory that a command would add.
+    pub(crate) fn growth_of(&self, command: &Command) -> usize {
+        match command {
+            _ if self.earlier_response(command).is_some() => 0,
+            Command::Change(_, path, Change::MakeDirectory(_))
+                if self.tree.find(path).is_some() =>
+            {
+                0
             }
-            ObjectOp::Put(put) | ObjectOp::PutCopy(put) => match &put.body {
-                Body::Bytes(_, bytes) => (&put.key, bytes.len() as u64),
-                Body::Draft(id) | Body::Copy(id, _) => (&put.key, size(*id)),
-                // The parts are counted already.
-                Body::Parts(..) => return false,
-            },
-            _ => return false,
-        };
-
-        // Applying the command reports a bad key.
-        let Ok((way, old)) = self.check_key(key) else { return false };
-        let freed_bytes = old.map_or(0, size);
-        if added_bytes == 0
-            || matches!(op, ObjectOp::Put(_) | ObjectOp::PutCopy(_)) && added_bytes <= freed_bytes
-        {
-            return false;
+            Command::Change(_, path, Change::Snapshot(_)) => {
+                self.tree.find(path).map_or(0, |root| self.tree_bytes(root))
+            }
+            Command::Change(_, _, Change::Delete { .. } | Change::Rename { .. })
+            | Command::Inode(_, _, Op::Remove { .. } | Op::RemoveBy { .. } | Op::Rename { .. })
+                if self.trash.path_bytes() < ALLOWANCE_BYTES =>
+            {
+                0
+            }
+            Command::Inode(_, _, Op::Renew(Renewal { session, open: Some(open), .. })) => {
+                // The new list replaces the old one.
+                let listed = self.mounts.open_count_of(*session);
+                let bytes = OPEN_FILE_BYTES * open.len().saturating_sub(listed);
+                let is_allowed = bytes <= RENEWAL_ALLOWANCE_BYTES
+                    && self.mounts.memory_bytes() < ALLOWANCE_BYTES;
+                if is_allowed { 0 } else { bytes }
+            }
+            _ => command.max_growth_bytes(),
         }
+    }
 
-        // An upload may use the space of the object that it will replace.
-        let nearest = way.iter().rfind(|id| self.inodes[*id].is_directory());
-        self.quotas_over(*nearest.expect("the bucket is a directory")).into_iter().any(|id| {
-            let quota = self.quota_with_uploads(id);
-            quota.used.bytes.saturating_sub(freed_bytes).saturating_add(added_bytes)
-                > quota.limit.bytes
-        })
+    /// The memory of a copy of the tree at `root`.
+    fn tree_bytes(&self, root: InodeId) -> usize {
+        let ids = self.tree.walk(root).take(MAX_SNAPSHOT_ROWS).map(|(id, _)| id);
+        ids.map(|id| self.tree.copy_bytes(id) + SLOT_BYTES * self.chunks.slots_of(id, 0).count())
+            .sum()
     }
 }

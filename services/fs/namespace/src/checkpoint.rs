@@ -6,28 +6,20 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::iter::{from_fn, once};
 
-use crate::chunks::Handle;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_codec::{decode, encode};
 use synod_consensus::RestoreError;
 use synod_engine::NodeId;
 
-use crate::composites::Extent;
-use crate::disks::DiskRow;
-use crate::handles::HandleRange;
+use crate::chunks::Handle;
+use crate::features::Feature;
 use crate::inode::{Delegation, Lock, ReservationId, SessionId};
-use crate::leases::{Grant, Slot, Stored};
-use crate::logged::LoggedChunk;
-use crate::mounts::{Reservation, Session};
 use crate::objects::Upload;
-use crate::objects::successors::Place;
-use crate::objects::uploads::UploadName;
-use crate::removals::{EntryClock, Removal, RemovedLink};
-use crate::state::Counters;
-use crate::trash::Trashed;
-use crate::tree::Inode;
-use crate::update::Details;
+use crate::tables::{
+    Counters, Details, DiskRow, EntryClock, Extent, Grant, HandleRange, Inode, LoggedChunk, Place,
+    Removal, RemovedLink, Reservation, Session, Slot, Stored, Trashed, UploadName,
+};
 use crate::{InodeId, Namespace, Path, Response, Server};
 
 /// With the longest paths, a piece has half a MiB.
@@ -102,51 +94,56 @@ fn pieces(mut rows: impl Iterator<Item = Row>, piece_rows: usize) -> impl Iterat
 }
 
 impl Namespace {
+    /// The order of the rows is part of the format, since the digest is taken over the pieces.
     pub(crate) fn checkpoint(&self) -> impl Iterator<Item = Bytes> {
-        let small = once(Row::Counters(self.counters))
-            .chain(rows(&self.servers, Row::Server))
-            .chain(rows(&self.inodes, Row::Inode))
-            .chain(rows(&self.entries, Row::Entry))
-            .chain(rows(&self.slots, Row::Slot))
-            .chain(rows(&self.chunks, Row::Chunk))
-            .chain(rows(&self.grants, Row::Grant))
-            .chain(rows(&self.trash, Row::Trashed))
-            .chain(self.freeing.iter().copied().map(Row::Freeing))
-            .chain(rows(&self.sessions.young, Row::YoungSession))
-            .chain(rows(&self.sessions.old, Row::OldSession))
-            .chain(self.is_upgraded.then(|| Row::Draining(self.draining.clone())))
-            .chain(self.is_extended.then_some(Row::Extended))
-            .chain(self.disks.rows().map(Row::Disk))
-            .chain(rows(&self.cuts, Row::Cut))
-            .chain(rows(&self.mounts.orphans, Row::Orphan))
-            .chain(rows(&self.mounts.reservations, Row::Reservation))
-            .chain(rows(&self.mounts.reserved, Row::Reserved));
-        let of_level_5 = (self.has_objects.then_some(Row::HasObjects).into_iter())
-            .chain(rows(&self.composites.extents, Row::Composite))
-            .chain(rows(&self.tails, Row::Tail))
-            .chain(rows(&self.drafts, Row::Draft))
-            .chain(rows(&self.uploads.parts, Row::Part))
-            .chain(rows(&self.removals.records, Row::Removal))
-            .chain(rows(&self.removals.links, Row::RemovedLink))
-            .chain(rows(&self.mounts.last_paths, Row::LastPath));
-        let of_level_6 =
-            (self.has_level_6.then_some(Row::HasLevel6(self.level_6_since_ms)).into_iter())
-                .chain(rows(&self.arrivals, Row::Arrival))
-                .chain(rows(&self.private_names.vacated, Row::Vacated));
-        let large = rows(&self.details, Row::Details)
-            .chain(rows(&self.logged.chunks, Row::Logged))
-            .chain(rows(&self.locks, Row::Locks))
-            .chain(rows(&self.uploads.open, Row::Upload));
+        let Self { context, tree, chunks, leases, trash, objects, servers, locks, .. } = self;
+        let (counters, entry_clock) = context.rows();
+        let [young_sessions, old_sessions] = self.sessions.generations();
+        let marker = |feature, row| context.has(feature).then_some(row).into_iter();
+
+        let small = once(Row::Counters(counters))
+            .chain(rows(servers.all(), Row::Server))
+            .chain(rows(tree.inodes(), Row::Inode))
+            .chain(rows(tree.entries(), Row::Entry))
+            .chain(rows(chunks.slots_from(InodeId(0)), Row::Slot))
+            .chain(rows(chunks.chunks_from(Handle(0)), Row::Chunk))
+            .chain(rows(leases.iter(), Row::Grant))
+            .chain(rows(trash.iter(), Row::Trashed))
+            .chain(trash.freeing().map(Row::Freeing))
+            .chain(rows(young_sessions, Row::YoungSession))
+            .chain(rows(old_sessions, Row::OldSession))
+            .chain(marker(Feature::Draining, Row::Draining(servers.draining().clone())))
+            .chain(marker(Feature::Inodes, Row::Extended))
+            .chain(servers.disk_rows().map(Row::Disk))
+            .chain(rows(chunks.cuts(), Row::Cut))
+            .chain(rows(trash.orphans(), Row::Orphan))
+            .chain(rows(self.reservations.iter(), Row::Reservation))
+            .chain(rows(self.reservations.reserved(), Row::Reserved));
+        let of_level_5 = marker(Feature::Objects, Row::HasObjects)
+            .chain(rows(chunks.composites().iter(), Row::Composite))
+            .chain(rows(chunks.tails(), Row::Tail))
+            .chain(rows(objects.drafts(), Row::Draft))
+            .chain(rows(objects.parts(), Row::Part))
+            .chain(rows(trash.records(), Row::Removal))
+            .chain(rows(trash.links(..), Row::RemovedLink))
+            .chain(rows(trash.last_paths(), Row::LastPath));
+        let of_level_6 = marker(Feature::Arrivals, Row::HasLevel6(tree.arrivals_since_ms()))
+            .chain(rows(tree.arrivals(), Row::Arrival))
+            .chain(rows(self.vacated.iter(), Row::Vacated));
+        let large = rows(tree.details(), Row::Details)
+            .chain(rows(chunks.logged().iter(), Row::Logged))
+            .chain(rows(locks.iter(), Row::Locks))
+            .chain(rows(objects.uploads(), Row::Upload));
         pieces(small, PIECE_ROWS)
             .chain(pieces(of_level_5, PIECE_ROWS))
             .chain(pieces(of_level_6, PIECE_ROWS))
-            .chain(pieces(rows(&self.handles, Row::Handles), PIECE_ROWS))
-            .chain(pieces(self.entry_clock.map(Row::EntryClock).into_iter(), 1))
-            .chain(pieces(rows(&self.mounts.delegations, Row::Delegation), PIECE_ROWS))
-            .chain(pieces(rows(&self.mounts.recalls, Row::Recall), PIECE_ROWS))
-            .chain(pieces(self.mounts.leases.iter().copied().map(Row::SessionLease), PIECE_ROWS))
+            .chain(pieces(rows(chunks.handles().iter(), Row::Handles), PIECE_ROWS))
+            .chain(pieces(marker(Feature::EntryClock, Row::EntryClock(entry_clock)), 1))
+            .chain(pieces(rows(locks.delegations(), Row::Delegation), PIECE_ROWS))
+            .chain(pieces(rows(locks.recalls(), Row::Recall), PIECE_ROWS))
+            .chain(pieces(leases.given().map(Row::SessionLease), PIECE_ROWS))
             .chain(pieces(large, LARGE_PIECE_ROWS))
-            .chain(pieces(rows(&self.mounts.sessions, Row::Session), 1))
+            .chain(pieces(rows(self.mounts.iter(), Row::Session), 1))
     }
 
     pub(crate) fn read_checkpoint(
@@ -158,60 +155,62 @@ impl Namespace {
             page.into_iter().for_each(|row| self.insert(row));
         }
         // The amounts are counted once the tree is whole.
-        self.follow_all_quotas();
+        self.tree.follow_all_quotas(&self.context);
         Ok(self)
     }
 
     fn insert(&mut self, row: Row) {
         match row {
-            Row::Counters(counters) => self.counters = counters,
-            Row::Server(id, server) => drop(self.servers.insert(id, server)),
-            Row::Inode(id, inode) => {
-                let access = self.intern(Arc::unwrap_or_clone(inode.access));
-                self.put_inode(id, Inode { access, ..inode });
+            Row::Counters(counters) => self.context.restore_counters(counters),
+            Row::Server(id, server) => drop(self.servers.register(id, server)),
+            Row::Inode(id, inode) => self.tree.restore_inode(id, inode),
+            Row::Entry(name, id) => self.tree.restore_entry(name, id),
+            Row::Slot(slot, handle) => self.chunks.restore_slot(slot, handle),
+            Row::Chunk(handle, stored) => self.chunks.restore(handle, stored),
+            Row::Grant(handle, grant) => self.leases.restore(handle, grant),
+            Row::Trashed(number, trashed) => self.trash.restore(number, trashed),
+            Row::Freeing(id) => self.trash.begin_freeing(id),
+            Row::YoungSession(id, last) => self.sessions.restore_young(id, last),
+            Row::OldSession(id, last) => self.sessions.restore_old(id, last),
+            Row::Draining(servers) => {
+                self.context.enable(Feature::Draining);
+                self.servers.set_draining(servers);
             }
-            Row::Entry(name, id) => self.insert_entry(name, id),
-            Row::Slot(slot, handle) => drop(self.slots.insert(slot, handle)),
-            Row::Chunk(handle, stored) => self.put_chunk(handle, stored),
-            Row::Grant(handle, grant) => self.insert_grant(handle, grant),
-            Row::Trashed(number, trashed) => self.insert_trashed(number, trashed, None),
-            Row::Freeing(id) => drop(self.freeing.insert(id)),
-            Row::YoungSession(id, last) => drop(self.sessions.young.insert(id, last)),
-            Row::OldSession(id, last) => drop(self.sessions.old.insert(id, last)),
-            Row::Draining(servers) => (self.is_upgraded, self.draining) = (true, servers),
-            Row::Extended => self.is_extended = true,
-            Row::Disk(row) => self.disks.insert(row),
-            Row::Details(id, details) => self.put_details(id, details),
-            Row::Cut(slot, length) => drop(self.cuts.insert(slot, length)),
-            Row::Logged(handle, chunk) => self.logged.insert(handle, chunk),
-            Row::Session(id, session) => drop(self.mounts.sessions.insert(id, session)),
-            Row::Orphan(id, number) => drop(self.mounts.orphans.insert(id, number)),
-            Row::Reservation(id, held) => drop(self.mounts.reservations.insert(id, held)),
-            Row::Reserved(directory, id) => self.mounts.add_reserved(directory, id),
-            Row::Locks(file, locks) => self.set_locks(file, locks),
-            Row::HasObjects => self.has_objects = true,
+            Row::Extended => self.context.enable(Feature::Inodes),
+            Row::Disk(row) => self.servers.restore_disk(row),
+            Row::Details(id, details) => self.tree.restore_details(id, details),
+            Row::Cut(slot, length) => self.chunks.restore_cut(slot, length),
+            Row::Logged(handle, chunk) => self.chunks.restore_logged(handle, chunk),
+            Row::Session(id, session) => self.mounts.restore(id, session),
+            Row::Orphan(id, number) => self.trash.add_orphan(id, number),
+            Row::Reservation(id, held) => self.reservations.restore(id, held),
+            Row::Reserved(directory, id) => self.reservations.restore_reserved(directory, id),
+            Row::Locks(file, locks) => self.locks.restore(file, locks),
+            Row::HasObjects => self.context.enable(Feature::Objects),
             Row::HasLevel6(since_ms) => {
-                (self.has_level_6, self.level_6_since_ms) = (true, since_ms);
+                self.context.enable(Feature::Arrivals);
+                self.tree.begin_arrivals(since_ms);
             }
-            Row::EntryClock(clock) => self.entry_clock = Some(clock),
-            Row::Delegation(file, held) => drop(self.mounts.delegations.insert(file, held)),
-            Row::Recall(file, uptime_ms) => drop(self.mounts.recalls.insert(file, uptime_ms)),
-            Row::SessionLease(entry) => drop(self.mounts.leases.insert(entry)),
-            Row::Handles(first, range) => drop(self.handles.insert(first, range)),
-            Row::Arrival(id, time_ms) => drop(self.arrivals.insert(id, time_ms)),
-            Row::Vacated(place, uptime_ms) => self.private_names.remember(place, uptime_ms),
-            Row::Composite(handle, extents) => self.composites.insert(handle, extents),
-            Row::Tail(handle, length) => drop(self.tails.insert(handle, length)),
-            Row::Draft(id, until_ms) => drop(self.drafts.insert(id, until_ms)),
-            Row::Upload(name, upload) => self.insert_upload(name, upload),
-            Row::Part(name, id) => drop(self.uploads.parts.insert(name, id)),
-            Row::Removal(number, record) => {
-                let path = &self.trash[&number].path;
-                self.removals.remove(number, path);
-                self.removals.add(number, path, Some(record));
+            Row::EntryClock(clock) => self.context.restore_entry_clock(clock),
+            Row::Delegation(file, held) => self.locks.restore_delegation(file, held),
+            Row::Recall(file, uptime_ms) => self.locks.restore_recall(file, uptime_ms),
+            Row::SessionLease((session, handle)) => self.leases.give(session, handle),
+            Row::Handles(first, range) => {
+                self.context.enable(Feature::Staging);
+                self.chunks.restore_handles(first, range);
             }
-            Row::RemovedLink(number, link) => drop(self.removals.links.insert(number, link)),
-            Row::LastPath(id, path) => drop(self.mounts.last_paths.insert(id, path)),
+            Row::Arrival(id, time_ms) => self.tree.restore_arrival(id, time_ms),
+            Row::Vacated(place, uptime_ms) => self.vacated.restore(place, uptime_ms),
+            Row::Composite(handle, extents) => self.chunks.restore_composite(handle, extents),
+            Row::Tail(handle, length) => self.chunks.restore_tail(handle, length),
+            Row::Draft(id, until_ms) => self.objects.keep_draft(id, until_ms),
+            Row::Upload(name, upload) => {
+                self.objects.add_upload(name, upload, |id| self.tree.size_of(id));
+            }
+            Row::Part(name, id) => self.objects.restore_part(name, id),
+            Row::Removal(number, record) => self.trash.restore_record(number, record),
+            Row::RemovedLink(number, link) => self.trash.restore_link(number, link),
+            Row::LastPath(id, path) => self.trash.restore_last_path(id, path),
         }
     }
 }

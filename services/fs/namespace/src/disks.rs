@@ -1,7 +1,7 @@
 //! The disks of storage nodes, and the hosts and capacities of all chunk servers.
 //!
 //! Each disk is a chunk server with an id of its own, and no member of the cluster. Its state is
-//! therefore kept here. [`Maintenance`](crate::Maintenance) merges it into the
+//! therefore kept by the master. [`Maintenance`](crate::Maintenance) merges it into the
 //! [`Roster`](crate::Roster), so that disks drain, restart and leave as members do.
 
 use alloc::boxed::Box;
@@ -10,22 +10,19 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
-use crate::chunks::Lease;
-use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
 
+use crate::chunks::Lease;
 use crate::quotas::Room;
-use crate::{Done, Drain, Error, Heartbeat, Load, Namespace, Path, Response, Server};
+use crate::{Drain, Heartbeat, Load, Path, Server};
 
 /// Maximum number of disks that are not removed.
 pub const MAX_DISKS: usize = 10_000;
 /// The ids that the master gives to disks. None is used twice.
-const DISK_IDS: RangeInclusive<u64> = 1_000_001..=1_999_999;
+pub(crate) const DISK_IDS: RangeInclusive<u64> = 1_000_001..=1_999_999;
 /// Maximum length of a host, rack or address.
 const MAX_NAME_BYTES: usize = 261;
-/// A full disk empties the trash early only if fewer servers than this have room.
-const ROOMY_SERVERS: usize = 3;
 
 /// Whether the id is in the range of disks. Clients use this, since they lack the master's table.
 #[must_use]
@@ -86,9 +83,9 @@ pub enum DiskState {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum DiskCommand {
-    /// Allocates the id of a new disk. Fails with [`Error::Full`] at [`MAX_DISKS`].
+    /// Allocates the id of a new disk. Fails with [`Error::Full`](crate::Error::Full) at [`MAX_DISKS`].
     Add,
-    /// Sets the state of all these disks, or of none if one is [`Error::NotFound`].
+    /// Sets the state of all these disks, or of none if one is [`Error::NotFound`](crate::Error::NotFound).
     /// [`DiskState::Restarting`] affects only those that are active.
     Set(BTreeSet<NodeId>, DiskState),
     /// Removes these disks even if they hold last copies. The server writes [`Set`](Self::Set) to
@@ -115,17 +112,17 @@ pub enum DiskDuty {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum DiskQuery {
-    /// The heartbeat of a disk or a member. Fails with [`Error::NotFound`] if the id is unknown or the
-    /// state is not [extended](Namespace::is_extended), and with [`Error::Malformed`] if a
-    /// name is too long.
+    /// The heartbeat of a disk or a member. Fails with [`Error::NotFound`](crate::Error::NotFound)
+    /// if the id is unknown or the state is not [extended](crate::Namespace::is_extended), and with
+    /// [`Error::Malformed`](crate::Error::Malformed) if a name is too long.
     Report(Box<Report>),
     /// The space of each chunk server.
     Space,
     /// The damaged files at or below this path, without this many at the start. The leader's server
-    /// computes the answer with [`Namespace::check`].
+    /// computes the answer with [`Namespace::check`](crate::Namespace::check).
     Check(Path, u64),
     /// The work that is left before these servers can be removed. The leader's server computes the
-    /// answer with [`Namespace::departure`].
+    /// answer with [`Namespace::departure`](crate::Namespace::departure).
     Departure(BTreeSet<NodeId>),
     /// The disk that was last [mounted](DiskCommand::Mount) at this place. Any member answers.
     DiskAt(u64),
@@ -343,129 +340,4 @@ pub struct DamagedFile {
     pub lost: u64,
     /// The other chunks that have too few copies.
     pub under_replicated: u64,
-}
-
-/// The replicated tables.
-#[derive(Clone, Default)]
-pub(crate) struct Disks {
-    /// Removed disks stay, so that their ids are not reused and their reports are recognized.
-    pub(crate) states: OrdMap<NodeId, DiskState>,
-    pub(crate) profiles: OrdMap<NodeId, Profile>,
-    /// The hash of the place at which each disk was last served. Empty below feature level 7.
-    mounts: OrdMap<NodeId, u64>,
-}
-
-#[derive(Serialize, Deserialize)]
-pub(crate) enum DiskRow {
-    State(NodeId, DiskState),
-    Profile(NodeId, Profile),
-    Mount(NodeId, u64),
-}
-
-impl Disks {
-    pub(crate) fn rows(&self) -> impl Iterator<Item = DiskRow> {
-        let states = self.states.iter().map(|(id, state)| DiskRow::State(*id, *state));
-        states
-            .chain(self.profiles.iter().map(|(id, profile)| DiskRow::Profile(*id, profile.clone())))
-            .chain(self.mounts.iter().map(|(id, mount)| DiskRow::Mount(*id, *mount)))
-    }
-
-    pub(crate) fn insert(&mut self, row: DiskRow) {
-        match row {
-            DiskRow::Mount(id, mount) => drop(self.mounts.insert(id, mount)),
-            DiskRow::State(id, state) => drop(self.states.insert(id, state)),
-            DiskRow::Profile(id, profile) => drop(self.profiles.insert(id, profile)),
-        }
-    }
-}
-
-impl Namespace {
-    /// The state of a disk; `None` if the id is not that of a disk.
-    #[must_use]
-    pub fn disk_state(&self, id: NodeId) -> Option<DiskState> {
-        self.disks.states.get(&id).copied()
-    }
-
-    pub(crate) fn is_disk(&self, id: NodeId) -> bool {
-        self.disks.states.contains_key(&id)
-    }
-
-    /// Whether there are disks, and enough servers have room that the full ones do not matter.
-    pub(crate) fn has_spare_disks(&self) -> bool {
-        let has_room = |id: &NodeId| self.is_up(*id) && !self.servers[id].is_full;
-        !self.disks.states.is_empty()
-            && self.staying().filter(has_room).nth(ROOMY_SERVERS - 1).is_some()
-    }
-
-    pub(crate) fn apply_disk_command(&mut self, command: DiskCommand) -> Response {
-        if !self.is_extended {
-            return Err(Error::Malformed);
-        }
-        match command {
-            DiskCommand::Add => self.add_disk(),
-            DiskCommand::Set(ids, state) => self.set_disks(&ids, state),
-            DiskCommand::SkipHandles(random) => {
-                self.skip_handles(random);
-                return Ok(Done::Noted);
-            }
-            DiskCommand::Mount(id, mount) if self.is_disk(id) => {
-                self.disks.mounts.insert(id, mount);
-                Ok(id)
-            }
-            DiskCommand::Mount(..) => Err(Error::NotFound),
-            DiskCommand::Abandon(_) => Err(Error::Malformed),
-        }
-        .map(Done::Disk)
-    }
-
-    pub(crate) fn disk_at(&self, mount: u64) -> Option<NodeId> {
-        let here = self.disks.mounts.iter().filter(|(_, other)| **other == mount);
-        here.map(|(id, _)| *id)
-            .find(|id| self.has_server(*id) && self.disks.states[id] != DiskState::Removed)
-    }
-
-    fn disks_in_use(&self) -> usize {
-        self.disks.states.values().filter(|state| **state != DiskState::Removed).count()
-    }
-
-    fn add_disk(&mut self) -> Result<NodeId, Error> {
-        let first = self.disks.states.get_max().map_or(*DISK_IDS.start(), |(id, _)| id.0 + 1);
-        let free = (first..=*DISK_IDS.end()).map(NodeId).find(|id| !self.has_server(*id));
-        let id = free.filter(|_| self.disks_in_use() < MAX_DISKS).ok_or(Error::Full)?;
-        self.disks.states.insert(id, DiskState::Active);
-        Ok(id)
-    }
-
-    fn set_disks(&mut self, ids: &BTreeSet<NodeId>, state: DiskState) -> Result<NodeId, Error> {
-        let first = *ids.first().ok_or(Error::Malformed)?;
-        if !ids.iter().all(|id| self.is_disk(*id)) {
-            return Err(Error::NotFound);
-        }
-        let removed = ids.iter().filter(|id| self.disks.states[*id] == DiskState::Removed).count();
-        let revives = matches!(state, DiskState::Active | DiskState::Draining);
-        if revives && self.disks_in_use() + removed > MAX_DISKS {
-            return Err(Error::Full);
-        }
-        for id in ids {
-            if state == DiskState::Restarting {
-                if self.disks.states[id] != DiskState::Active {
-                    continue;
-                }
-                self.servers.entry(*id).and_modify(|server| server.is_up = false);
-            }
-            self.disks.states.insert(*id, state);
-        }
-        Ok(first)
-    }
-
-    pub(crate) fn apply_disk_duty(&mut self, duty: DiskDuty) {
-        match duty {
-            DiskDuty::Describe(id, profile) => drop(self.disks.profiles.insert(id, profile)),
-            DiskDuty::EndRestart(id) => {
-                if self.disk_state(id) == Some(DiskState::Restarting) {
-                    self.disks.states.insert(id, DiskState::Active);
-                }
-            }
-        }
-    }
 }

@@ -7,12 +7,12 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::chunks::Lease;
 use bytes::Bytes;
 use synod_consensus::Epoch;
 use synod_engine::NodeId;
 use synod_replica::{Duties, Orders};
 
+use crate::chunks::Lease;
 use crate::disks::{DiskAnswer, DiskQuery};
 use crate::monitor::Monitor;
 use crate::repairs::Repairs;
@@ -52,7 +52,7 @@ impl Duties<Namespace> for Maintenance {
     }
 
     fn has_begun(state: &Namespace, epoch: Epoch) -> bool {
-        state.counters.epoch == epoch
+        state.context.epoch() == epoch
     }
 
     fn start(_: &Namespace, orders: &mut Orders<()>) -> Self {
@@ -84,7 +84,7 @@ impl Duties<Namespace> for Maintenance {
         let (policy, mut duties) = (state.policy, Vec::new());
         self.monitor.tick(state, &mut duties);
         // By the time that a server returns, other chains may be better.
-        self.unsent.retain(|id, _| state.is_up(*id));
+        self.unsent.retain(|id, _| state.servers.is_up(*id));
         if self.monitor.reports.now_ms.is_multiple_of(TICK_MS) && state.has_expiring() {
             let trash_ms = state.shortened_trash_ms().unwrap_or(u64::MAX).min(policy.trash_ms);
             duties.push(Duty::Tick { elapsed_ms: TICK_MS, trash_ms });

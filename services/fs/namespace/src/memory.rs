@@ -1,30 +1,22 @@
 //! Estimates the memory of the state, and what a command adds to it, for the node's quota.
 //!
-//! A row costs a fixed amount, which includes its share of a half-filled B-tree node. Names,
-//! attributes and locks are counted in `heap_bytes` as they change. No result of a command depends
-//! on these figures.
+//! A row costs a fixed amount, which includes its share of a half-filled B-tree node. Each table
+//! counts its names, attributes or locks as they change. No result of a command depends on these figures.
 
 use crate::inode::{Lock, LockMode, MAX_DELEGATED_LOCKS, Op, Renewal};
 use crate::objects::{Attributes, ObjectOp};
 use crate::path::MAX_PATH_BYTES;
-use crate::tree::{Inode, MAX_SNAPSHOT_ROWS};
-use crate::update::Details;
-use crate::{Access, Attribute, Change, Command, InodeId, Namespace, Path};
+use crate::{Access, Attribute, Change, Command, Path};
 
-const INODE_BYTES: usize = 192;
-const ENTRY_BYTES: usize = 128;
-const DETAILS_BYTES: usize = 256;
-const SLOT_BYTES: usize = 64;
-const CHUNK_BYTES: usize = 384;
-const ARRIVAL_BYTES: usize = 32;
-const OPEN_FILE_BYTES: usize = 16;
+pub(crate) const INODE_BYTES: usize = 192;
+pub(crate) const ENTRY_BYTES: usize = 128;
+pub(crate) const DETAILS_BYTES: usize = 256;
+pub(crate) const SLOT_BYTES: usize = 64;
+pub(crate) const CHUNK_BYTES: usize = 384;
+pub(crate) const ARRIVAL_BYTES: usize = 32;
+pub(crate) const OPEN_FILE_BYTES: usize = 16;
 /// The rows of a new file or directory, with its name.
 const FILE_BYTES: usize = 1 << 10;
-/// Memory that the paths in the trash may take beyond the quota, and so may the lists of open files.
-/// Deleting and reading need them, and must work on a full node.
-const ALLOWANCE_BYTES: usize = 16 << 20;
-/// The part of the allowance that one renewal may take. Renewals in flight do not see each other.
-const RENEWAL_ALLOWANCE_BYTES: usize = 64 << 10;
 
 impl Access {
     /// Inodes share equal values, but each is charged, because clients can make them all differ.
@@ -137,82 +129,5 @@ impl ObjectOp {
             | Self::RemoveAndHide(..)
             | Self::AbortUpload(..) => 0,
         }
-    }
-}
-
-impl Namespace {
-    pub(crate) fn used_bytes(&self) -> usize {
-        INODE_BYTES * self.inodes.len()
-            + ENTRY_BYTES * (self.entries.len() + self.parents.len() + self.trash.len())
-            + DETAILS_BYTES * self.details.len()
-            + SLOT_BYTES * (self.slots.len() + self.names.len() + self.labels.len())
-            + ENTRY_BYTES * (self.composites.extents.len() + self.removals.records.len())
-            + CHUNK_BYTES * (self.chunks.len() + self.grants.len())
-            + ARRIVAL_BYTES * self.arrivals.len()
-            + 2 * ENTRY_BYTES * self.private_names.vacated.len()
-            + SLOT_BYTES * (self.mounts.delegations.len() + self.mounts.recalls.len())
-            + SLOT_BYTES * self.mounts.leases.len()
-            + self.open_bytes()
-            + self.trash_bytes
-            + self.logged.bytes
-            + self.heap_bytes
-    }
-
-    fn open_bytes(&self) -> usize {
-        self.mounts.sessions.values().map(|session| OPEN_FILE_BYTES * session.open.len()).sum()
-    }
-
-    pub(crate) fn growth_of(&self, command: &Command) -> usize {
-        match command {
-            _ if self.earlier_response(command).is_some() => 0,
-            Command::Change(_, path, Change::MakeDirectory(_)) if self.find(path).is_some() => 0,
-            Command::Change(_, path, Change::Snapshot(_)) => {
-                self.find(path).map_or(0, |root| self.tree_bytes(root))
-            }
-            Command::Change(_, _, Change::Delete { .. } | Change::Rename { .. })
-            | Command::Inode(_, _, Op::Remove { .. } | Op::RemoveBy { .. } | Op::Rename { .. })
-                if self.trash_bytes < ALLOWANCE_BYTES =>
-            {
-                0
-            }
-            Command::Inode(_, _, Op::Renew(Renewal { session, open: Some(open), .. })) => {
-                // The new list replaces the old one.
-                let listed = self.mounts.sessions.get(session).map_or(0, |old| old.open.len());
-                let bytes = OPEN_FILE_BYTES * open.len().saturating_sub(listed);
-                let is_allowed =
-                    bytes <= RENEWAL_ALLOWANCE_BYTES && self.open_bytes() < ALLOWANCE_BYTES;
-                if is_allowed { 0 } else { bytes }
-            }
-            _ => command.max_growth_bytes(),
-        }
-    }
-
-    /// The memory of a copy of the tree at `root`.
-    fn tree_bytes(&self, root: InodeId) -> usize {
-        let sizes = self.walk(root).take(MAX_SNAPSHOT_ROWS).map(|(id, inode)| {
-            let details = self.details.get(&id);
-            INODE_BYTES
-                + ENTRY_BYTES
-                + SLOT_BYTES
-                + ARRIVAL_BYTES
-                + inode.access.heap_bytes()
-                + details.map_or(0, |details| DETAILS_BYTES + details.heap_bytes())
-                + SLOT_BYTES * self.slots_of(id, 0).count()
-        });
-        sizes.sum()
-    }
-
-    /// Adds or replaces an inode.
-    pub(crate) fn put_inode(&mut self, id: InodeId, inode: Inode) {
-        self.heap_bytes += inode.access.heap_bytes();
-        self.heap_bytes -= self.inodes.insert(id, inode).map_or(0, |old| old.access.heap_bytes());
-    }
-
-    /// Adds or replaces the details of an inode.
-    pub(crate) fn put_details(&mut self, id: InodeId, details: Details) {
-        self.follow_privacy(id, &details);
-        self.follow_acl(id, details.attribute(crate::objects::ACL));
-        self.heap_bytes += details.heap_bytes();
-        self.heap_bytes -= self.details.insert(id, details).map_or(0, |old| old.heap_bytes());
     }
 }

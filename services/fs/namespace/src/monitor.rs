@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use synod_engine::NodeId;
 
 use crate::disks::{DiskAnswer, DiskDuty, DiskState, Receipt, Report, ServerSpace, Space};
+use crate::features::Feature;
 use crate::{Duty, Error, Heartbeat, Namespace, PAGE, Reports, Roster, Server};
 
 /// A server that is no member is down after this much silence, if `silence_ms` is longer.
@@ -57,12 +58,12 @@ impl Monitor {
     /// Adds the disks to the roster of the members.
     pub(crate) fn merge_disks(&mut self, state: &Namespace) {
         let Some(mut roster) = self.members.clone() else { return };
-        for (&id, disk) in &state.disks.states {
+        for (&id, disk) in state.servers.disks() {
             roster.members.extend((*disk != DiskState::Removed).then_some(id));
             roster.draining.extend((*disk == DiskState::Draining).then_some(id));
             roster.restarting.extend((*disk == DiskState::Restarting).then_some(id));
         }
-        let empty = state.disks.profiles.iter().filter(|(_, profile)| profile.capacity_bytes == 0);
+        let empty = state.servers.profiles().filter(|(_, profile)| profile.capacity_bytes == 0);
         roster.draining.extend(empty.map(|(id, _)| *id));
         self.reports.roster = roster;
     }
@@ -77,11 +78,13 @@ impl Monitor {
         self.merge_disks(state);
         let leaves =
             |id: &NodeId| self.reports.roster.draining.contains(id) || self.is_removed(*id);
-        let draining = state.servers.keys().copied().filter(leaves).collect();
-        if members.is_upgraded && (!state.is_upgraded || state.draining != draining) {
+        let draining = state.servers.all().keys().copied().filter(leaves).collect();
+        if members.is_upgraded
+            && (!state.context.has(Feature::Draining) || *state.servers.draining() != draining)
+        {
             duties.push(Duty::Drain(draining));
         }
-        if members.is_upgraded && members.is_extended && !state.is_extended {
+        if members.is_upgraded && members.is_extended && !state.context.has(Feature::Inodes) {
             duties.push(Duty::Extend);
         }
     }
@@ -89,7 +92,7 @@ impl Monitor {
     pub(crate) fn tick(&mut self, state: &Namespace, duties: &mut Vec<Duty>) {
         self.merge_disks(state);
         let now_ms = self.reports.now_ms;
-        for (&id, server) in state.servers.iter().filter(|(_, server)| server.is_up) {
+        for (id, server) in state.servers.up() {
             let silent_ms = self.reports.silent_ms(id);
             if silent_ms > state.policy.silence_ms
                 || silent_ms > REMOVED_SILENCE_MS && self.is_removed(id)
@@ -97,15 +100,16 @@ impl Monitor {
                 duties.push(Duty::Register(id, Server { is_up: false, ..server.clone() }));
             }
         }
-        let restarting =
-            state.disks.states.iter().filter(|(_, disk)| **disk == DiskState::Restarting);
+        let restarting = state.servers.disks().filter(|(_, disk)| **disk == DiskState::Restarting);
         let since_ms = |id| self.restarts_ms.get(id).copied().unwrap_or(now_ms);
         self.restarts_ms = restarting.map(|(id, _)| (*id, since_ms(id))).collect();
         let overdue = self.restarts_ms.iter().filter(|(_, since)| now_ms - **since > RESTART_MS);
         duties.extend(overdue.map(|(id, _)| Duty::Disk(DiskDuty::EndRestart(*id))));
         if now_ms.is_multiple_of(FORGET_MS) {
             let is_unused = |id: &NodeId| self.is_removed(*id) && state.load(*id).chunks == 0;
-            duties.extend(state.draining.iter().copied().filter(is_unused).map(Duty::Forget));
+            duties.extend(
+                state.servers.draining().iter().copied().filter(is_unused).map(Duty::Forget),
+            );
         }
     }
 
@@ -117,15 +121,15 @@ impl Monitor {
         duties: &mut Vec<Duty>,
     ) {
         // The only member of a cluster does not know about the disks.
-        let is_alone =
-            server.is_alone && !state.is_disk(id) && !state.staying().any(|id| state.is_disk(id));
+        let is_alone = server.is_alone
+            && !state.servers.is_disk(id)
+            && !state.servers.staying().any(|id| state.servers.is_disk(id));
         let server = Server { is_alone, ..server.clone() };
-        if state.servers.get(&id) != Some(&server) {
+        if state.servers.all().get(&id) != Some(&server) {
             duties.push(Duty::Register(id, server));
         }
         self.reports.last_heartbeat_ms.insert(id, self.reports.now_ms);
-        let existing =
-            damaged.iter().take(PAGE).filter(|handle| state.chunks.contains_key(*handle));
+        let existing = damaged.iter().take(PAGE).filter(|handle| state.chunks.contains(**handle));
         self.reports.receive_damage(id, range, existing.copied().collect());
     }
 
@@ -141,7 +145,7 @@ impl Monitor {
         if !report.is_valid() {
             return Err(Error::Malformed);
         }
-        if !state.is_extended {
+        if !state.context.has(Feature::Inodes) {
             return Err(Error::NotFound);
         }
         if disk.is_none() && !state.has_server(id) {
@@ -175,12 +179,14 @@ impl Monitor {
             && self.restarts_ms.get(&id).is_none_or(|ms| self.reports.now_ms - ms < SHUTDOWN_MS);
         if !is_stopping {
             // The profile comes first, so that no write sees the server without it.
-            if state.disks.profiles.get(&id) != Some(&report.profile) {
+            if state.servers.profile(id) != Some(&report.profile) {
                 duties.push(Duty::Disk(DiskDuty::Describe(id, report.profile.clone())));
             }
             // Until the next roster, writes would take a server without capacity for the emptiest.
-            if report.profile.capacity_bytes == 0 && !state.draining.contains(&id) {
-                duties.push(Duty::Drain(state.draining.iter().copied().chain([id]).collect()));
+            if report.profile.capacity_bytes == 0 && !state.servers.is_draining(id) {
+                duties.push(Duty::Drain(
+                    state.servers.draining().iter().copied().chain([id]).collect(),
+                ));
             }
             self.receive_heartbeat(state, id, &report.heartbeat, duties);
             duties.extend(is_restarting.then_some(Duty::Disk(DiskDuty::EndRestart(id))));
@@ -204,20 +210,20 @@ impl Monitor {
             Some(process) if process.instance == report.instance => return None,
             Some(process) if process.has_returned => return Some(&process.address),
             Some(process) => &process.address,
-            None => &state.servers.get(&id).filter(|server| server.is_up)?.address,
+            None => &state.servers.all().get(&id).filter(|server| server.is_up)?.address,
         };
         (*address != report.heartbeat.server.address).then_some(address)
     }
 
     pub(crate) fn space(&self, state: &Namespace) -> Space {
         let describe = |(&id, server): (&NodeId, &Server)| {
-            let (profile, load) = (state.disks.profiles.get(&id), state.load(id));
+            let (profile, load) = (state.servers.profile(id), state.load(id));
             let capacity_bytes = profile.map_or(0, |profile| profile.capacity_bytes);
             let reported = self.processes.get(&id).map_or(u64::MAX, |last| last.available_bytes);
             let available_bytes = capacity_bytes.saturating_sub(load.bytes).min(reported);
             let space = ServerSpace {
                 server: server.clone(),
-                is_disk: state.is_disk(id),
+                is_disk: state.servers.is_disk(id),
                 profile: profile.cloned(),
                 state: self.lifecycle(id),
                 load,
@@ -226,7 +232,7 @@ impl Monitor {
             };
             (id, space)
         };
-        Space { servers: state.servers.iter().map(describe).collect() }
+        Space { servers: state.servers.all().iter().map(describe).collect() }
     }
 
     fn lifecycle(&self, id: NodeId) -> DiskState {

@@ -7,19 +7,21 @@
 //! | module | job |
 //! |---|---|
 //! | `keys` | the names that stand for a key |
+//! | `lookup` | the object that has a key, and its summary |
 //! | `listing` | keys in the order of their bytes |
-//! | `changes` | buckets, drafts, puts and deletions |
+//! | `changes` | buckets, drafts, uploads, puts and deletions |
 //! | `folders` | the directories that come and go with keys, and those that stay |
 //! | `inheritance` | the attributes that pass to a duplicate or a replacement |
 //! | `successors` | the files through which a program replaces a private object |
-//! | `uploads` | multipart uploads |
+//! | `uploads` | the listings of multipart uploads, and their parts below a directory |
 //! | `public` | what anyone may do without a login |
 
 mod changes;
 mod folders;
-mod inheritance;
+pub(crate) mod inheritance;
 pub(crate) mod keys;
-mod listing;
+pub(crate) mod listing;
+pub(crate) mod lookup;
 pub mod public;
 pub(crate) mod successors;
 pub(crate) mod uploads;
@@ -32,11 +34,9 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_codec::hash_chained;
 
-use crate::inode::{InodeError, Opened};
-use crate::working::is_reserved_key;
-use crate::{InodeId, Layout, Namespace, Path};
+use crate::inode::Opened;
+use crate::{InodeId, Layout, Path};
 pub use inheritance::{WITHHELD, is_inherited};
 
 /// The most bytes of a key.
@@ -59,8 +59,8 @@ pub const SOURCE_MODE: &str = "s3.source-mode";
 pub const DEFAULT_ROOT: &str = "/buckets";
 /// The mode of a new bucket, which closes it to the other users of a mount.
 pub const BUCKET_MODE: u16 = 0o700;
-/// The entity tag of empty contents: their MD5 sum.
-const EMPTY_ETAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
+/// Time without a write after which a draft is freed, as after the crash of its writer.
+pub(crate) const DRAFT_MS: u64 = 3_600_000;
 
 /// Extended attributes by name.
 pub type Attributes = BTreeMap<String, Bytes>;
@@ -98,7 +98,8 @@ pub enum Condition {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Body {
-    /// These bytes, which the master keeps at first. After [`InodeError::NoRoom`], use a draft.
+    /// These bytes, which the master keeps at first. After
+    /// [`InodeError::NoRoom`](crate::inode::InodeError::NoRoom), use a draft.
     Bytes(Layout, Bytes),
     /// The contents of a draft.
     Draft(InodeId),
@@ -307,87 +308,4 @@ pub fn check_key_pair(id: &str, secret: &str) -> Result<(), String> {
         return Err("a secret key has 8 to 128 letters, digits and - _ . @ + / =".into());
     }
     Ok(())
-}
-
-impl Namespace {
-    pub(crate) fn answer_object_query(
-        &self,
-        query: &ObjectQuery,
-    ) -> Result<ObjectAnswer, InodeError> {
-        Ok(match query {
-            ObjectQuery::Bucket(path) => {
-                ObjectAnswer::Bucket(self.object_attributes(self.bucket(path)?))
-            }
-            ObjectQuery::Get(key, with_contents) => {
-                let bucket = self.bucket(&key.bucket)?;
-                let is_working =
-                    is_reserved_key(&key.name) && self.is_working_key(bucket, &key.name);
-                let found = self.find_object(bucket, &key.name);
-                let found = found.filter(|id| !is_working && !self.is_hidden(*id));
-                let object = found.map(|id| Box::new(self.object(key, id, *with_contents)));
-                // The bucket's attributes decide who may read, as of the same instant as the object.
-                ObjectAnswer::Get(self.object_attributes(bucket), object)
-            }
-            ObjectQuery::List(page, with_tags) => {
-                self.list(self.bucket(&page.bucket)?, page, *with_tags)
-            }
-            ObjectQuery::Uploads(page, after_id) => {
-                self.list_uploads(self.bucket(&page.bucket)?, page, *after_id)
-            }
-            ObjectQuery::Upload(key, id, with_parts) => {
-                self.describe_upload(key, *id, *with_parts)?
-            }
-            ObjectQuery::Admits(key, size) => {
-                self.check_put(key, *size).map(|_| ObjectAnswer::Admits)?
-            }
-        })
-    }
-
-    fn bucket(&self, path: &Path) -> Result<InodeId, InodeError> {
-        self.find(path).filter(|id| self.inodes[id].is_directory()).ok_or(InodeError::NoBucket)
-    }
-
-    fn object_attributes(&self, id: InodeId) -> Attributes {
-        let mut attributes = self.attributes(id);
-        attributes.retain(|name, _| name.starts_with(PREFIX));
-        attributes
-    }
-
-    fn object(&self, key: &Key, id: InodeId, with_contents: bool) -> Object {
-        let mut opened = self.open(id);
-        opened.contents = opened.contents.filter(|_| with_contents);
-        let summary = self.summary(id, self.arrival_above(key), true);
-        Object { summary, opened, attributes: self.object_attributes(id) }
-    }
-
-    fn summary(&self, id: InodeId, tree_arrival_ms: u64, with_tags: bool) -> Summary {
-        let inode = &self.inodes[&id];
-        let details = self.details.get(&id);
-        let tags = details.filter(|_| with_tags).and_then(|details| details.attribute(TAGS));
-        Summary {
-            size: inode.size,
-            etag: self.etag(id),
-            owner: inode.access.owner.clone(),
-            modified_ms: inode.modified_ms,
-            stored_ms: self.stored_ms(id, tree_arrival_ms),
-            tags: tags.cloned(),
-        }
-    }
-
-    /// The stored entity tag, or one that changes whenever the inode does.
-    fn etag(&self, id: InodeId) -> String {
-        let details = self.details.get(&id);
-        if let Some(stored) = details.and_then(|details| details.attribute(ETAG)) {
-            return String::from_utf8_lossy(stored).into();
-        }
-        let inode = &self.inodes[&id];
-        if inode.size == 0 {
-            return EMPTY_ETAG.into();
-        }
-
-        let changed_ms = details.map_or(0, |details| details.changed_ms);
-        let facts = [inode.size, inode.modified_ms, changed_ms].map(u64::to_le_bytes);
-        // With the suffix of a multipart upload, clients do not take the tag for an MD5 sum.
-        format!("{:016x}{:016x}-1", id.0, hash_chained(id.0, facts.as_flattened()))
-    }
 }

@@ -1,4 +1,4 @@
-//! Packs: chunks that hold many small files, each of which is a [composite](crate::composites) chunk.
+//! Packs: chunks that hold many small files, each of which is a composite chunk.
 //!
 //! A chunk file costs 12 KiB, an inode and two syncs on each of its servers. The leader's server
 //! therefore writes small files into one draft, and then proposes [`PackOp::Pack`]. When most of a pack
@@ -9,12 +9,13 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use crate::chunks::{Chunk, Handle, Stamp};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::composites::{Extent, packed};
+use crate::chunks::{Chunk, Handle, Stamp};
+use crate::features::Feature;
 use crate::inode::{InodeError, MAX_CONTENTS_BYTES};
+use crate::tables::Extent;
 use crate::{Error, InodeId, Layout, Namespace};
 
 /// The most bytes, and the most files, of one pack.
@@ -122,21 +123,25 @@ impl Namespace {
     /// Whether the oldest logged chunk should move, or the logged chunks fill a pack.
     #[must_use]
     pub fn is_pack_due(&self) -> bool {
-        self.has_objects && (self.logged.bytes >= PACK_BYTES || self.logged_due().next().is_some())
+        let logged = self.chunks.logged();
+        self.context.has(Feature::Packs)
+            && (logged.bytes() >= PACK_BYTES
+                || logged.due(self.context.uptime_ms()).next().is_some())
     }
 
     /// Whether packing the logged chunks would free a useful amount of a full disk.
     #[must_use]
     pub fn has_logged_bulk(&self) -> bool {
-        self.has_objects && self.logged.bytes >= SMALL_PACK_BYTES as usize
+        self.context.has(Feature::Packs)
+            && self.chunks.logged().bytes() >= SMALL_PACK_BYTES as usize
     }
 
     /// The next pack of logged chunks.
     #[must_use]
     pub fn plan_logged_pack(&self) -> Plan {
         let mut plan = Plan::default();
-        for (&handle, logged) in &self.logged.chunks {
-            let stored = &self.chunks[&handle];
+        for (&handle, logged) in self.chunks.logged().iter() {
+            let stored = &self.chunks[handle];
             let chunk =
                 Chunk { handle, stamp: stored.stamp, length: stored.length, holders: Vec::new() };
             if !plan.add(&chunk, stored.copies, None, Source::Logged(logged.contents.clone())) {
@@ -150,13 +155,17 @@ impl Namespace {
     /// Moves the cursor, which returns to the start after the last file.
     pub fn plan_stored_pack(&self, cursor: &mut InodeId, now_ms: u64) -> Option<Plan> {
         let mut plan = Plan::default();
-        let mut slots = self.slots.range((*cursor, 0)..).filter(|_| self.has_objects);
+        if !self.context.has(Feature::Packs) {
+            *cursor = InodeId(0);
+            return None;
+        }
+        let mut slots = self.chunks.slots_from(*cursor);
         for (&(file, _), &handle) in slots.by_ref().take(SEARCH_STEPS) {
-            let changed_ms = self.details.get(&file).map_or(0, |details| details.changed_ms);
+            let changed_ms = self.tree.changed_ms(file);
             let is_idle =
-                changed_ms.max(self.inodes[&file].modified_ms).saturating_add(IDLE_MS) < now_ms;
+                changed_ms.max(self.tree[file].modified_ms).saturating_add(IDLE_MS) < now_ms;
             if is_idle && self.may_pack(file, handle) {
-                let stored = &self.chunks[&handle];
+                let stored = &self.chunks[handle];
                 let chunk = self.locate(handle, stored);
                 if self.is_reachable(&chunk)
                     && !plan.add(&chunk, stored.copies, Some(file), Source::Stored(chunk.clone()))
@@ -173,32 +182,32 @@ impl Namespace {
     /// Whether this is a small file that has a name and a chunk of its own, which nobody writes.
     fn may_pack(&self, file: InodeId, handle: Handle) -> bool {
         let slot = (file, 0);
-        let max_bytes = if self.has_level_8() { MAX_CONTENTS_BYTES } else { OLD_MAX_STORED_BYTES };
-        self.inodes.get(&file).is_some_and(|inode| inode.size <= max_bytes as u64)
-            && self.slots.get(&slot) == Some(&handle)
-            && !self.is_indirect(handle)
-            && self.chunks[&handle].references == 1
-            && self.chunks[&handle].length > 0
-            && !self.cuts.contains_key(&slot)
-            && !self.grants.contains_key(&handle)
-            && !self.writing.contains_key(&slot)
-            && self.directories_of(file).next().is_some()
+        let max_bytes = if self.context.has(Feature::LargerPackMembers) {
+            MAX_CONTENTS_BYTES
+        } else {
+            OLD_MAX_STORED_BYTES
+        };
+        self.tree.get(file).is_some_and(|inode| inode.size <= max_bytes as u64)
+            && self.chunks.sole_chunk(slot) == Some(handle)
+            && !self.leases.contains(handle)
+            && self.leases.writing(slot).is_none()
+            && self.tree.directories_of(file).next().is_some()
     }
 
     /// Whether this chunk is being written as a pack, while the state has logged chunks to move.
     #[must_use]
     pub fn is_new_pack(&self, handle: Handle) -> bool {
-        let slot = self.grants.get(&handle).and_then(|grant| grant.slot);
-        let draft = slot.filter(|(file, index)| *index == 0 && self.drafts.contains_key(file));
-        let layout = draft.and_then(|(file, _)| self.inodes[&file].layout);
-        self.logged.bytes > 0
+        let slot = self.leases.get(handle).and_then(|grant| grant.slot);
+        let draft = slot.filter(|(file, index)| *index == 0 && self.objects.is_draft(*file));
+        let layout = draft.and_then(|(file, _)| self.tree[file].layout);
+        self.chunks.logged().bytes() > 0
             && layout.is_some_and(|layout| layout.chunk_bytes as usize == PACK_BYTES)
     }
 
     /// The packs that have a readable member, each with the bytes of its remaining members.
     fn packs(&self, losses: &Losses) -> impl Iterator<Item = (Chunk, u32)> {
-        let packs = self.composites.packed_bytes.iter();
-        let packs = packs.map(|(source, used)| (self.locate(*source, &self.chunks[source]), *used));
+        let packs = self.chunks.composites().packs();
+        let packs = packs.map(|(source, used)| (self.locate(source, &self.chunks[source]), used));
         // A pack of lost members would be chosen again and again, and keep all others waiting.
         packs.filter(move |(pack, _)| {
             let has_readable = || self.readable_members(pack.handle, losses).next().is_some();
@@ -211,8 +220,8 @@ impl Namespace {
         pack: Handle,
         losses: &Losses,
     ) -> impl Iterator<Item = (Handle, Range<u32>)> {
-        let members = self.composites.users_of(pack).filter_map(|user| {
-            let Extent { offset, length, .. } = packed(&self.composites.extents[&user])?;
+        let members = self.chunks.composites().users_of(pack).filter_map(|user| {
+            let Extent { offset, length, .. } = self.chunks.composites().packed(user)?;
             Some((user, offset..offset + length))
         });
         members.filter(move |(_, range)| !is_lost(losses, pack, range))
@@ -249,7 +258,7 @@ impl Namespace {
     }
 
     fn leftovers(&self, pack: Chunk, losses: &Losses) -> Option<Leftovers> {
-        if self.logged.bytes >= 4 * PACK_BYTES {
+        if self.chunks.logged().bytes() >= 4 * PACK_BYTES {
             return None;
         }
 
@@ -268,11 +277,9 @@ impl Namespace {
             PackOp::Pack(draft, members) => self.pack(draft, &members)?,
             PackOp::Unpack(members) => {
                 for (handle, contents) in members {
-                    let extent = self.composites.extents.get(&handle).and_then(|all| packed(all));
-                    if extent.is_some_and(|extent| extent.length as usize == contents.len()) {
-                        self.decompose(handle);
-                        self.log_chunk(handle, contents);
-                    }
+                    self.chunks.unpack(handle, contents, &self.context, &mut |removed| {
+                        self.leases.revoke(removed);
+                    });
                 }
             }
         }
@@ -280,35 +287,28 @@ impl Namespace {
     }
 
     fn pack(&mut self, draft: InodeId, members: &[Member]) -> Result<(), InodeError> {
-        self.drafts.get(&draft).ok_or(InodeError::Stale)?;
-        let source = *self.slots.get(&(draft, 0)).ok_or(Error::Malformed)?;
-        let pack_bytes = self.chunks[&source].length;
+        self.draft(draft)?;
+        let source = self.chunks.in_slot((draft, 0)).ok_or(Error::Malformed)?;
+        let pack_bytes = self.chunks[source].length;
         for &Member { handle, stamp, offset, length, file } in members {
-            let Some(chunk) = self.chunks.get(&handle) else { continue };
+            let Some(chunk) = self.chunks.get(handle) else { continue };
             // A write may have come between the reading of the bytes and this command.
             let is_unchanged = (chunk.stamp, chunk.length) == (stamp, length);
             if !is_unchanged || offset.saturating_add(length) > pack_bytes {
                 continue;
             }
 
-            let composite = match file {
-                None if self.is_logged(handle) => {
-                    self.logged.remove(handle);
-                    handle
+            let extent = Extent { source, offset, length };
+            match file {
+                None if self.chunks.logged().contains(handle) => {
+                    self.chunks.pack_logged(handle, extent);
                 }
-                // With a new handle, the replicas of the old one become garbage.
                 Some(file) if self.may_pack(file, handle) => {
-                    let composite = self.add_indirect(length, chunk.copies);
-                    self.slots.insert((file, 0), composite);
-                    self.release(handle);
-                    composite
+                    let revoke = &mut |removed| self.leases.revoke(removed);
+                    self.chunks.pack_stored((file, 0), extent, &mut self.context, revoke);
                 }
-                _ => continue,
-            };
-            self.compose(composite, [Extent { source, offset, length }].into());
-            // The file may have asked for more copies since the pack was planned.
-            let copies = self.chunks[&composite].copies.max(self.chunks[&source].copies);
-            self.chunks[&source].copies = copies;
+                _ => {}
+            }
         }
         self.discard_draft(draft);
         Ok(())

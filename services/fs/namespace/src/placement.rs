@@ -10,8 +10,9 @@ use alloc::vec::Vec;
 use synod_codec::hash_chained;
 use synod_engine::NodeId;
 
-use crate::leases::Stored;
-use crate::{Error, Namespace, Server};
+use crate::features::Feature;
+use crate::tables::{Chunks, Context, Servers, Stored};
+use crate::{Error, Server};
 
 /// The capacity that is assumed while no server has reported one.
 const DEFAULT_CAPACITY_BYTES: u64 = 1 << 40;
@@ -65,21 +66,21 @@ impl Candidate<'_> {
 }
 
 /// The servers that are up, in the order of their ids. One without a profile gets the mean capacity.
-pub(crate) fn candidates(state: &Namespace) -> Vec<Candidate<'_>> {
+pub(crate) fn candidates<'a>(servers: &'a Servers, chunks: &Chunks) -> Vec<Candidate<'a>> {
     let (mut sum, mut count) = (0, 0);
-    for profile in state.disks.profiles.values().filter(|profile| profile.capacity_bytes > 0) {
+    for (_, profile) in servers.profiles().filter(|(_, profile)| profile.capacity_bytes > 0) {
         (sum, count) = (sum + u128::from(profile.capacity_bytes), count + 1);
     }
     let mean = sum.checked_div(count).map_or(DEFAULT_CAPACITY_BYTES, |mean| mean as u64);
-    let up = state.servers.iter().filter(|(_, server)| server.is_up);
-    up.map(|(&id, server)| {
-        let profile = state.disks.profiles.get(&id);
+    let up = servers.up();
+    up.map(|(id, server)| {
+        let profile = servers.profile(id);
         Candidate {
             id,
             server,
             host: profile.map(|profile| profile.host.as_str()),
             capacity_bytes: profile.map_or(mean, |profile| profile.capacity_bytes),
-            used_bytes: state.load(id).bytes,
+            used_bytes: chunks.held().load(id).bytes,
         }
     })
     .collect()
@@ -140,12 +141,14 @@ impl Draw {
 
 /// The chain for a write. It prefers the holders, since others must fetch the chunk first.
 pub(crate) fn for_write(
-    state: &Namespace,
+    servers: &Servers,
+    chunks: &Chunks,
     chunk: &Stored,
     avoid: &[NodeId],
+    context: &Context,
 ) -> Result<Vec<NodeId>, Error> {
-    let usable = usable(state, chunk, avoid)?;
-    if !state.is_extended {
+    let usable = usable(servers, chunks, chunk, avoid)?;
+    if !context.has(Feature::Inodes) {
         return Ok(by_rendezvous(usable, chunk));
     }
     let is_holder = |candidate: &Candidate<'_>| chunk.holders.contains(&candidate.id);
@@ -162,17 +165,18 @@ pub(crate) fn for_write(
 /// The servers that a write may use. Draining servers are used only if the write would fail
 /// without them, and never alone.
 fn usable<'a>(
-    state: &'a Namespace,
+    servers: &'a Servers,
+    chunks: &Chunks,
     chunk: &Stored,
     avoid: &[NodeId],
 ) -> Result<Vec<Candidate<'a>>, Error> {
-    let mut usable = candidates(state);
-    if !chunk.holders.is_empty() && !chunk.holders.iter().any(|id| state.is_up(*id)) {
+    let mut usable = candidates(servers, chunks);
+    if !chunk.holders.is_empty() && !chunk.holders.iter().any(|id| servers.is_up(*id)) {
         return Err(Error::NoHolder);
     }
     // An acknowledged write survives the loss of any one disk, unless its file asks for one copy.
     let is_alone = usable.iter().any(|candidate| candidate.server.is_alone)
-        || !state.draining.is_empty() && state.staying().count() == 1;
+        || !servers.draining().is_empty() && servers.staying().count() == 1;
     let least = if chunk.copies == 1 || is_alone { 1 } else { 2 };
     if usable.len() < least {
         return Err(Error::TooFewServers);
@@ -181,12 +185,12 @@ fn usable<'a>(
     if usable.len() < least {
         return Err(Error::Full);
     }
-    let stays = |candidate: &Candidate<'_>| !state.draining.contains(&candidate.id);
-    if state.staying().next().is_some() && !usable.iter().any(stays) {
-        let is_full = state.staying().any(|id| state.is_up(id));
+    let stays = |candidate: &Candidate<'_>| !servers.is_draining(candidate.id);
+    if servers.staying().next().is_some() && !usable.iter().any(stays) {
+        let is_full = servers.staying().any(|id| servers.is_up(id));
         return Err(if is_full { Error::Full } else { Error::TooFewServers });
     }
-    for unwanted in avoid.iter().chain(&state.draining) {
+    for unwanted in avoid.iter().chain(servers.draining()) {
         if usable.len() > least && usable.iter().any(|other| other.id != *unwanted && stays(other))
         {
             usable.retain(|candidate| candidate.id != *unwanted);

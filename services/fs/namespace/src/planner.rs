@@ -10,11 +10,11 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-use crate::chunks::Handle;
 use synod_engine::NodeId;
 
-use crate::leases::Stored;
+use crate::chunks::Handle;
 use crate::placement::{Candidate, Draw, candidates, fill};
+use crate::tables::Stored;
 use crate::{Namespace, Reports};
 
 /// A chunk moves for balance only if its source is this much fuller than its target.
@@ -106,11 +106,11 @@ impl<'a> Planner<'a> {
         reports: &'a Reports,
         moving: impl Iterator<Item = (NodeId, i64)>,
     ) -> Self {
-        let mut servers = candidates(state);
-        servers.retain(|candidate| !state.draining.contains(&candidate.id));
-        let is_present = |id: &NodeId| state.is_up(*id) || reports.is_restarting(*id);
+        let mut servers = candidates(&state.servers, &state.chunks);
+        servers.retain(|candidate| !state.servers.is_draining(candidate.id));
+        let is_present = |id: &NodeId| state.servers.is_up(*id) || reports.is_restarting(*id);
         let (staying, present) =
-            (state.staying().count(), state.staying().filter(is_present).count());
+            (state.servers.staying().count(), state.servers.staying().filter(is_present).count());
         let mut planner = Self { state, reports, servers, staying, present, open: Open::default() };
         moving.for_each(|(id, bytes)| planner.add_bytes(id, bytes));
         planner.open = Open::new(&planner.servers);
@@ -134,7 +134,7 @@ impl<'a> Planner<'a> {
     /// Judges a chunk. `failed` is the urgency of its last repair, if that has not succeeded.
     pub(crate) fn need(&self, handle: Handle, failed: Option<Urgency>) -> Option<Need> {
         let (state, reports) = (self.state, self.reports);
-        let chunk = state.chunks.get(&handle)?;
+        let chunk = state.chunks.get(handle)?;
         let (copies, keepers) = (usize::from(chunk.copies), self.keepers(handle, chunk));
         // A chain of one would let writers continue with a single copy.
         let least = copies.min(self.staying.clamp(1, 2));
@@ -147,24 +147,24 @@ impl<'a> Planner<'a> {
         let wanted = usable.clamp(least, copies);
         let placed = copies.min(self.open.servers + full);
         // A draining server keeps its copy only while fewer than `wanted` others can have one.
-        let available = reports.available(state, handle, chunk);
+        let available = reports.available(&state.servers, handle, chunk);
         let retained = (available - keepers.len()).min(wanted.saturating_sub(placed));
         let length = placed + retained;
         let need = |urgency| Some(Need { urgency, length, is_retry: failed.is_some() });
-        if chunk.holders.is_empty() && state.is_logged(handle) {
-            return need(Urgency::Logged).filter(|_| length >= least);
+        if chunk.holders.is_empty() && state.chunks.logged().contains(handle) {
+            return if length >= least { need(Urgency::Logged) } else { None };
         }
-        let up = chunk.holders.iter().filter(|id| state.is_up(**id)).count();
+        let up = chunk.holders.iter().filter(|id| state.servers.is_up(**id)).count();
         if up == 0 || length < least.min(chunk.holders.len()) {
             return None;
         }
         if available == 0 && matches!(failed, Some(Urgency::Short(0) | Urgency::Lost)) {
             return need(Urgency::Lost);
         }
-        if available + reports.awaited(state, chunk) < length {
+        if available + reports.awaited(&state.servers, chunk) < length {
             return need(Urgency::Short(available));
         }
-        let draining = chunk.holders.iter().filter(|id| state.draining.contains(id)).count();
+        let draining = chunk.holders.iter().filter(|id| state.servers.is_draining(**id)).count();
         if length >= wanted && draining > retained {
             return need(Urgency::Draining);
         }
@@ -176,8 +176,10 @@ impl<'a> Planner<'a> {
             return None;
         };
         // Balance does not interrupt a writer, and would only move chunks back after a restart.
+        if state.leases.contains(handle) || !reports.roster.restarting.is_empty() {
+            return None;
+        }
         need(urgency)
-            .filter(|_| !state.grants.contains_key(&handle) && reports.roster.restarting.is_empty())
     }
 
     /// A quick test that every chunk passes for which [`Self::improve`] finds a new rack, a new
@@ -203,10 +205,15 @@ impl<'a> Planner<'a> {
 
     /// The holders that a repair of this chunk will probably read.
     pub(crate) fn sources(&self, handle: Handle) -> Vec<NodeId> {
-        let chunk = &self.state.chunks[&handle];
+        let chunk = &self.state.chunks[handle];
         let keepers = self.keepers(handle, chunk);
         if keepers.is_empty() {
-            return chunk.holders.iter().copied().filter(|id| self.state.is_up(*id)).collect();
+            return chunk
+                .holders
+                .iter()
+                .copied()
+                .filter(|id| self.state.servers.is_up(*id))
+                .collect();
         }
         keepers.iter().map(|keeper| keeper.id).collect()
     }
@@ -218,7 +225,7 @@ impl<'a> Planner<'a> {
         need: Need,
         is_busy: impl Fn(NodeId) -> bool,
     ) -> Option<Vec<NodeId>> {
-        let chunk = &self.state.chunks[&handle];
+        let chunk = &self.state.chunks[handle];
         let keepers = self.keepers(handle, chunk);
         // The time is part of the seed, so that a repair that has failed tries other servers.
         let draw = Draw::new(handle.0 ^ self.reports.now_ms.rotate_left(32), chunk.copies);
@@ -248,8 +255,8 @@ impl<'a> Planner<'a> {
             chunk.holders.iter().position(|held| held == id).unwrap_or(usize::MAX)
         });
         let draining = chunk.holders.iter().copied().filter(|id| {
-            self.state.draining.contains(id)
-                && self.state.is_up(*id)
+            self.state.servers.is_draining(*id)
+                && self.state.servers.is_up(*id)
                 && self.reports.is_intact(*id, handle, chunk)
         });
         chain.extend(draining.take(need.length - chain.len()));

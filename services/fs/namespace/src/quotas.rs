@@ -3,15 +3,16 @@
 //! A quota is the extended attribute [`QUOTA`], so that snapshots and backups have it. The amounts
 //! in use are derived, and follow every change of a name or a length.
 
-use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::features::Feature;
 use crate::inode::InodeError;
-use crate::tree::EntryName;
-use crate::{Change, InodeId, Namespace, Path, SNAPSHOTS};
+use crate::objects::{Body, Key, ObjectOp, lookup, uploads};
+use crate::tables::{Context, EntryName, MAX_INODES, Objects, Tree};
+use crate::{Change, InodeId, Path};
 
 /// The attribute of a directory that holds its [encoded](Amount::encode) limit. Only administrators
 /// may change it.
@@ -72,14 +73,14 @@ impl Amount {
     }
 
     /// Sparse files can add up to more than a `u64`. Sums wrap, so that subtracting undoes them.
-    fn wrapping_add(self, other: Self) -> Self {
+    pub(crate) fn wrapping_add(self, other: Self) -> Self {
         Self {
             bytes: self.bytes.wrapping_add(other.bytes),
             files: self.files.wrapping_add(other.files),
         }
     }
 
-    fn negated(self) -> Self {
+    pub(crate) fn negated(self) -> Self {
         Self { bytes: self.bytes.wrapping_neg(), files: self.files.wrapping_neg() }
     }
 }
@@ -117,111 +118,20 @@ fn safe_bytes(total_bytes: u64, available_bytes: u64) -> u64 {
     available_bytes.saturating_sub((total_bytes / 20).clamp(16 << 20, 512 << 20))
 }
 
-impl Namespace {
-    /// Brings a directory's quota in line with its attribute.
-    pub(crate) fn follow_quota(&mut self, id: InodeId) {
-        let value = self.details.get(&id).and_then(|details| details.attribute(QUOTA));
-        let limit = value.and_then(|value| synod_codec::decode(value).ok());
-        match limit.filter(|_| self.has_objects && self.inodes[&id].is_directory()) {
-            Some(limit) => {
-                let count = || self.tree_amount(id).wrapping_add(Amount::FILE.negated());
-                let used = self.quotas.get(&id).map_or_else(count, |quota| quota.used);
-                self.quotas.insert(id, Quota { limit, used });
-            }
-            None => drop(self.quotas.remove(&id)),
-        }
+/// Checks changes against the quotas of the tree, in which the parts of open uploads count too.
+pub(crate) struct Limits<'a> {
+    tree: &'a Tree,
+    objects: &'a Objects,
+    context: &'a Context,
+}
+
+impl<'a> Limits<'a> {
+    pub(crate) fn new(tree: &'a Tree, objects: &'a Objects, context: &'a Context) -> Self {
+        Self { tree, objects, context }
     }
 
-    /// Whether the directory at this path has a quota of its own.
-    #[must_use]
-    pub fn has_quota(&self, path: &Path) -> bool {
-        self.find(path).is_some_and(|id| self.quotas.contains_key(&id))
-    }
-
-    pub(crate) fn follow_all_quotas(&mut self) {
-        let limited = self.details.iter().filter(|(_, details)| details.attribute(QUOTA).is_some());
-        for id in limited.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.follow_quota(id);
-        }
-    }
-
-    /// The directories whose quota covers the entries of this one.
-    pub(crate) fn quotas_over(&self, directory: InodeId) -> Vec<InodeId> {
-        if self.quotas.is_empty() {
-            return Vec::new();
-        }
-        // Snapshots do not count for the directories above them.
-        let mut has_ended = false;
-        let counted = self.ancestors(directory).take_while(|id| {
-            !core::mem::replace(&mut has_ended, self.snapshot_directories.contains(id))
-        });
-        counted.filter(|id| self.quotas.contains_key(id)).collect()
-    }
-
-    /// The directories whose quota covers an inode, once for each name. A directory has its own too.
-    fn quotas_of(&self, id: InodeId) -> Vec<InodeId> {
-        match self.inodes[&id].is_directory() {
-            _ if self.quotas.is_empty() => Vec::new(),
-            true => self.quotas_over(id),
-            false => {
-                self.directories_of(id).flat_map(|(above, _)| self.quotas_over(above)).collect()
-            }
-        }
-    }
-
-    pub(crate) fn amount_of(&self, id: InodeId) -> Amount {
-        let inode = &self.inodes[&id];
-        Amount { bytes: if inode.is_directory() { 0 } else { inode.size }, files: 1 }
-    }
-
-    fn tree_amount(&self, root: InodeId) -> Amount {
-        self.walk(root)
-            .map(|(id, _)| self.amount_of(id))
-            .fold(Amount::default(), Amount::wrapping_add)
-    }
-
-    fn charge(&mut self, quotas: Vec<InodeId>, amount: Amount) {
-        for id in quotas {
-            let quota = &mut self.quotas[&id];
-            quota.used = quota.used.wrapping_add(amount);
-        }
-    }
-
-    /// Counts the tree at an entry that was added, or takes away one that was removed.
-    pub(crate) fn count_entry(&mut self, entry: EntryName<'_>, root: InodeId, is_added: bool) {
-        let quotas = self.quotas_over(entry.0);
-        if !quotas.is_empty() && entry.1 != SNAPSHOTS {
-            let amount = self.tree_amount(root);
-            self.charge(quotas, if is_added { amount } else { amount.negated() });
-        }
-    }
-
-    /// Counts the new length of a file, before it is set.
-    pub(crate) fn count_length(&mut self, file: InodeId, size: u64) {
-        let bytes = size.wrapping_sub(self.inodes[&file].size);
-        self.charge(self.quotas_of(file), Amount { bytes, files: 0 });
-    }
-
-    /// Moves a name.
-    pub(crate) fn relink(&mut self, old: EntryName<'_>, new: EntryName<'_>, id: InodeId) {
-        // Within the same quotas no amount changes, so a large tree need not be measured.
-        let is_neutral = self.quotas_over(old.0) == self.quotas_over(new.0)
-            && ![old.1, new.1].contains(&SNAPSHOTS);
-        let set_aside = is_neutral.then(|| core::mem::take(&mut self.quotas));
-        self.unlink(old);
-        self.link(new, id);
-        if let Some(quotas) = set_aside {
-            self.quotas = quotas;
-        }
-        self.vacate(old, id);
-        self.protect_renamed(new, id);
-
-        // A bucket that leaves its place is no longer the bucket for which its settings were chosen.
-        if self.has_level_6 && old.0 != new.0 && self.inodes[&id].is_directory() {
-            self.drop_settings(id);
-            // No client could complete or abort its uploads, and no rule would expire them.
-            self.end_uploads_of(id);
-        }
+    fn quota(&self, id: InodeId) -> Quota {
+        self.tree.quota(id).expect("the tree has listed the directory among its quotas")
     }
 
     fn check_all(
@@ -233,25 +143,15 @@ impl Namespace {
             return Ok(());
         }
         let added = added();
-        let counts_uploads = self.has_level_6 && added.bytes > 0;
+        let counts_uploads = self.context.has(Feature::UploadQuotas) && added.bytes > 0;
         quotas.iter().try_for_each(|&id| {
-            if counts_uploads { self.quota_with_uploads(id) } else { self.quotas[&id] }.check(added)
+            if counts_uploads { self.quota_with_uploads(id) } else { self.quota(id) }.check(added)
         })
-    }
-
-    /// Like `check_quota`, without the open uploads. An object may consist of their parts, so
-    /// [`exceeds_quota`](Self::exceeds_quota) counts them.
-    pub(crate) fn check_object_quota(
-        &self,
-        directory: InodeId,
-        added: Amount,
-    ) -> Result<(), InodeError> {
-        self.quotas_over(directory).iter().try_for_each(|id| self.quotas[id].check(added))
     }
 
     /// Checks that a directory can take this much more.
     pub(crate) fn check_quota(&self, directory: InodeId, added: Amount) -> Result<(), InodeError> {
-        self.check_all(&self.quotas_over(directory), || added)
+        self.check_all(&self.tree.quotas_over(directory), || added)
     }
 
     /// Like `check_quota`, for a new name whose parents may be missing too.
@@ -261,13 +161,13 @@ impl Namespace {
 
     /// The directories whose quota would cover a new name.
     fn quotas_at(&self, path: &Path) -> Vec<InodeId> {
-        self.quotas_over(self.touched_by(&path.parent())[1])
+        self.tree.quotas_over(self.tree.touched_by(&path.parent())[1])
     }
 
     /// Checks that a file can get this length.
     pub(crate) fn check_length(&self, file: InodeId, size: u64) -> Result<(), InodeError> {
-        let bytes = size.saturating_sub(self.inodes[&file].size);
-        self.check_all(&self.quotas_of(file), || Amount { bytes, files: 0 })
+        let bytes = size.saturating_sub(self.tree[file].size);
+        self.check_all(&self.tree.quotas_of(file), || Amount { bytes, files: 0 })
     }
 
     /// Checks that the tree at `root` can move between two directories.
@@ -277,27 +177,28 @@ impl Namespace {
         from: InodeId,
         to: EntryName<'_>,
     ) -> Result<(), InodeError> {
-        let left = self.quotas_over(from);
-        let mut entered = self.quotas_over(to.0);
+        let left = self.tree.quotas_over(from);
+        let mut entered = self.tree.quotas_over(to.0);
         entered.retain(|id| !left.contains(id));
-        let replaced = self.lookup(to).map_or(Amount::default(), |old| self.amount_of(old));
-        self.check_all(&entered, || self.tree_amount(root).without(replaced))
+        let replaced =
+            self.tree.lookup(to).map_or(Amount::default(), |old| self.tree.amount_of(old));
+        self.check_all(&entered, || self.tree.tree_amount(root).without(replaced))
     }
 
     /// Checks a change by path. Deletions, and their undoing, always pass.
     pub(crate) fn check_change(&self, path: &Path, change: &Change) -> Result<(), InodeError> {
-        if self.quotas.is_empty() {
+        if !self.tree.has_quotas() {
             return Ok(());
         }
-        match (change, self.find(path)) {
+        match (change, self.tree.find(path)) {
             (Change::MakeDirectory(_) | Change::Create { .. }, None) => {
                 self.check_quota_at(path, Amount::FILE)
             }
             (Change::Snapshot(to), Some(root)) => {
-                self.check_all(&self.quotas_at(to), || self.tree_amount(root))
+                self.check_all(&self.quotas_at(to), || self.tree.tree_amount(root))
             }
             (Change::Rename { to, .. }, Some(root)) => {
-                match (self.entry_name(path), self.entry_name(to)) {
+                match (self.tree.entry_name(path), self.tree.entry_name(to)) {
                     (Ok(old), Ok(new)) => self.check_move(root, old.0, new),
                     // The rename itself reports the error.
                     _ => Ok(()),
@@ -307,47 +208,87 @@ impl Namespace {
         }
     }
 
-    /// The quota of a directory, in which the parts of open uploads count as used.
-    pub(crate) fn quota_with_uploads(&self, id: InodeId) -> Quota {
-        let mut quota = self.quotas[&id];
-        quota.used.bytes = quota.used.bytes.saturating_add(self.uploaded_bytes(id));
-        quota
+    /// Checks that the key can get an object of this size. Returns the bucket, and the present object.
+    pub(crate) fn check_put(
+        &self,
+        key: &Key,
+        size: u64,
+    ) -> Result<(InodeId, Option<InodeId>), InodeError> {
+        let (way, old) = lookup::check_key(self.tree, key)?;
+        self.tree.check_room()?;
+
+        // Only the growth counts against a quota, so that a full bucket can replace an object.
+        let nearest = way.iter().rfind(|id| self.tree[**id].is_directory());
+        let freed = old.map_or(Amount::default(), |old| self.tree.amount_of(old));
+        let added = Amount { bytes: size, files: 1 }.without(freed);
+
+        // The object may consist of the parts of open uploads, so `is_exceeded_by` counts those.
+        for id in self.tree.quotas_over(*nearest.expect("the bucket is a directory")) {
+            self.quota(id).check(added)?;
+        }
+        Ok((way[0], old))
     }
 
-    /// The quotas at or below a directory, by their paths.
-    pub(crate) fn quotas_below(&self, root: InodeId) -> Vec<(String, Quota)> {
-        let below = self.quotas.iter().filter(|(id, _)| {
-            self.ancestors(**id).any(|above| above == root) && !self.inodes[*id].is_read_only
-        });
-        let mut quotas: Vec<(String, Quota)> = below
-            .filter_map(|(id, _)| {
-                Some((self.paths_of(*id).pop()?.as_str().into(), self.quota_with_uploads(*id)))
-            })
-            .collect();
-        quotas.sort_by(|one, other| one.0.cmp(&other.0));
-        quotas
+    /// Whether a part or an object would exceed a quota, together with the parts of open uploads.
+    pub(crate) fn is_exceeded_by(&self, op: &ObjectOp) -> bool {
+        let size = |id| self.tree.size_of(id);
+        let (key, added_bytes) = match op {
+            ObjectOp::PutPart(key, upload, number, draft, _) => {
+                let replaced = self.objects.part(*upload, *number);
+                (key, size(*draft).saturating_sub(replaced.map_or(0, size)))
+            }
+            ObjectOp::Put(put) | ObjectOp::PutCopy(put) => match &put.body {
+                Body::Bytes(_, bytes) => (&put.key, bytes.len() as u64),
+                Body::Draft(id) | Body::Copy(id, _) => (&put.key, size(*id)),
+                // The parts are counted already.
+                Body::Parts(..) => return false,
+            },
+            _ => return false,
+        };
+
+        // Applying the command reports a bad key.
+        let Ok((way, old)) = lookup::check_key(self.tree, key) else { return false };
+        let freed_bytes = old.map_or(0, size);
+        if added_bytes == 0
+            || matches!(op, ObjectOp::Put(_) | ObjectOp::PutCopy(_)) && added_bytes <= freed_bytes
+        {
+            return false;
+        }
+
+        // An upload may use the space of the object that it will replace.
+        let nearest = way.iter().rfind(|id| self.tree[**id].is_directory());
+        self.tree.quotas_over(*nearest.expect("the bucket is a directory")).into_iter().any(|id| {
+            let quota = self.quota_with_uploads(id);
+            quota.used.bytes.saturating_sub(freed_bytes).saturating_add(added_bytes)
+                > quota.limit.bytes
+        })
+    }
+
+    /// The quota of a directory, in which the parts of open uploads count as used.
+    pub(crate) fn quota_with_uploads(&self, id: InodeId) -> Quota {
+        let mut quota = self.quota(id);
+        quota.used.bytes =
+            quota.used.bytes.saturating_add(uploads::bytes_below(self.tree, self.objects, id));
+        quota
     }
 
     /// The space at an inode, without regard to the disks.
     pub(crate) fn room(&self, id: InodeId) -> Room {
-        let total = Amount { bytes: u64::MAX, files: crate::tree::MAX_INODES as u64 };
-        let available = total.without(Amount { bytes: 0, files: self.inodes.len() as u64 });
+        let total = Amount { bytes: u64::MAX, files: MAX_INODES as u64 };
+        let available = total.without(Amount { bytes: 0, files: self.tree.inode_count() as u64 });
         let mut room = Room { total, available, safe_bytes: u64::MAX, safe_files: 0 };
         let of_quota =
             |Quota { limit, used }: Quota| Room::of_disks(limit.bytes, limit.without(used).bytes);
-        for above in self.quotas_of(id) {
+        for above in self.tree.quotas_of(id) {
             let quota = self.quota_with_uploads(above);
             room = room.within(of_quota(quota));
             room.total.files = room.total.files.min(quota.limit.files);
             room.available.files = room.available.files.min(quota.limit.without(quota.used).files);
         }
 
-        let below = self
-            .quotas
-            .iter()
-            .filter(|(other, _)| self.ancestors(**other).any(|above| above == id));
+        let below = self.tree.quotas().filter(|(other, _)| self.tree.is_within(*other, id));
         room.safe_files = room.available.files;
-        for (_, &quota) in below {
+        for (_, quota) in below {
             room.safe_bytes = room.safe_bytes.min(of_quota(quota).safe_bytes);
             room.safe_files = room.safe_files.min(quota.limit.without(quota.used).files);
         }

@@ -8,10 +8,11 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::mem::take;
 
-use crate::chunks::Handle;
 use synod_codec::hash_chained;
 use synod_engine::NodeId;
 
+use crate::chunks::Handle;
+use crate::features::Feature;
 use crate::planner::{Planner, Urgency};
 use crate::{Namespace, Reports};
 
@@ -127,7 +128,8 @@ impl Repairs {
         let queued = self.queue.iter().copied().take(MAX_ATTEMPTS);
         let (urgent, lost): (Vec<_>, Vec<_>) = queued.partition(|entry| entry.0 != Urgency::Lost);
         // From feature level 5 on, logged chunks move in packs.
-        let logged = state.logged_due().take_while(|_| !state.has_objects);
+        let logged = state.chunks.logged().due(state.context.uptime_ms());
+        let logged = logged.take_while(|_| !state.context.has(Feature::Packs));
         let logged = logged.filter(|handle| !self.started.contains_key(handle));
         let logged = logged.take(MAX_STARTS).map(|handle| (Urgency::Logged, handle));
         let mut entries: Vec<_> = urgent.into_iter().chain(logged).collect();
@@ -146,8 +148,8 @@ impl Repairs {
     }
 
     fn begin_sweeps(&mut self, state: &Namespace, reports: &Reports) {
-        let states = state.servers.iter().map(|(id, server)| {
-            (*id, [!server.is_up, state.draining.contains(id), reports.is_restarting(*id)])
+        let states = state.servers.all().iter().map(|(id, server)| {
+            (*id, [!server.is_up, state.servers.is_draining(*id), reports.is_restarting(*id)])
         });
         let unusual: BTreeMap<_, _> = states.filter(|(_, flags)| flags.contains(&true)).collect();
         for id in unusual.keys().chain(self.unusual.keys()) {
@@ -166,15 +168,15 @@ impl Repairs {
         while handles.len() < SWEEP_CHUNKS
             && let Some((id, from)) = self.sweeps.pop_first()
         {
-            let mut held = state.held_by(id, from);
+            let mut held = state.chunks.held().by(id, from);
             handles.extend(held.by_ref().take(SWEEP_CHUNKS - handles.len()));
             self.sweeps.extend(held.next().map(|next| (id, next)));
         }
-        let mut scanned = state.chunks.range(self.cursor..).map(|(handle, _)| *handle);
+        let mut scanned = state.chunks.chunks_from(self.cursor).map(|(handle, _)| *handle);
         handles.extend(scanned.by_ref().take(SCAN_CHUNKS));
         self.cursor = scanned.next().unwrap_or_default();
         if self.cursor == Handle::default() {
-            self.tried.retain(|handle, _| state.chunks.contains_key(handle));
+            self.tried.retain(|handle, _| state.chunks.contains(*handle));
         }
         handles.extend(take(&mut self.suspects));
         for handle in handles.into_iter().filter(|handle| !self.started.contains_key(handle)) {
@@ -216,7 +218,7 @@ impl Repairs {
         if !servers.iter().any(|id| is_busy(*id)) {
             round.searches += 1;
             let Some(chain) = planner.chain(handle, need, is_busy) else { return true };
-            let chunk = &state.chunks[&handle];
+            let chunk = &state.chunks[handle];
             // Servers outside the chain are read only if the chain has no copy.
             if chain.iter().any(|id| reports.is_intact(*id, handle, chunk)) {
                 servers.clear();
@@ -245,7 +247,7 @@ impl Repairs {
 
     /// Notes a repair that starts, so that later choices count its bytes.
     fn record(&mut self, planner: &mut Planner<'_>, handle: Handle, chain: &[NodeId]) {
-        let chunk = &planner.state.chunks[&handle];
+        let chunk = &planner.state.chunks[handle];
         let bytes = i64::from(chunk.length);
         let added = chain.iter().filter(|id| !chunk.holders.contains(id)).map(|id| (*id, bytes));
         let dropped = chunk.holders.iter().filter(|id| !chain.contains(id)).map(|id| (*id, -bytes));

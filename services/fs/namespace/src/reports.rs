@@ -5,15 +5,15 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use core::ops::Range;
 
-use crate::chunks::Handle;
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
 
-use crate::leases::Stored;
+use crate::chunks::Handle;
 use crate::monitor::TAKEOVER_MS;
 use crate::packs::{Losses, is_lost};
 use crate::survey::RUNNING_MS;
-use crate::{Heartbeat, Namespace, Roster};
+use crate::tables::{Servers, Stored};
+use crate::{Heartbeat, Roster};
 
 /// Time for which the refused copy of a disk is reported. It has exited by then.
 const DUPLICATE_REPORTED_MS: u64 = 600_000;
@@ -54,7 +54,7 @@ pub struct Reports {
 }
 
 impl Reports {
-    /// Adds the results of reading the [damaged chunks](Namespace::damaged_chunks). Only the files
+    /// Adds the results of reading the [damaged chunks](crate::Namespace::damaged_chunks). Only the files
     /// with bytes in these ranges are then reported as lost to damage.
     #[must_use]
     pub fn with_losses(self, losses: Arc<Losses>) -> Self {
@@ -153,13 +153,13 @@ impl Reports {
     }
 
     /// The number of intact copies on servers that are up.
-    pub(crate) fn available(&self, state: &Namespace, handle: Handle, chunk: &Stored) -> usize {
-        let up = chunk.holders.iter().filter(|id| state.is_up(**id));
+    pub(crate) fn available(&self, servers: &Servers, handle: Handle, chunk: &Stored) -> usize {
+        let up = chunk.holders.iter().filter(|id| servers.is_up(**id));
         up.filter(|id| self.is_intact(**id, handle, chunk)).count()
     }
 
     /// The number of copies on servers that are down for a planned restart.
-    pub(crate) fn awaited(&self, state: &Namespace, chunk: &Stored) -> usize {
-        chunk.holders.iter().filter(|id| self.is_restarting(**id) && !state.is_up(**id)).count()
+    pub(crate) fn awaited(&self, servers: &Servers, chunk: &Stored) -> usize {
+        chunk.holders.iter().filter(|id| self.is_restarting(**id) && !servers.is_up(**id)).count()
     }
 }

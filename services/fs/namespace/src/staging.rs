@@ -4,19 +4,20 @@
 //! prepare the contents, and then sends the commit together with the operation that takes the draft.
 //! The answer has the next spare, so the next file waits for no lease either.
 //!
-//! The rules of `leases` hold unchanged. The client only takes the place of the primary, for the one
+//! The rules of `writes` hold unchanged. The client only takes the place of the primary, for the one
 //! round of that lease.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use crate::chunks::{Commit, Handle, Lease};
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
 
+use crate::chunks::{Commit, Handle, Lease};
+use crate::features::Feature;
 use crate::inode::{InodeError, Make, Op, Outcome, ReservationId, Subject, Update};
-use crate::leases::LEASE_MS;
 use crate::objects::{Body, ObjectOp};
+use crate::tables::LEASE_MS;
 use crate::{Done, InodeId, Layout, Namespace};
 
 /// An empty draft, and the lease of its first chunk. Both expire after a minute.
@@ -115,7 +116,7 @@ impl Namespace {
         request: StageRequest,
     ) -> Done {
         let StageRequest { staged, next, avoid } = request;
-        if !self.has_level_7() {
+        if !self.context.has(Feature::Staging) {
             return Done::Inode(Err(InodeError::NotUpgraded));
         }
 
@@ -132,13 +133,14 @@ impl Namespace {
     /// Returns `None` without a good chain. The client then writes as usual.
     fn make_spare(&mut self, layout: Layout, avoid: &[NodeId]) -> Option<Box<Spare>> {
         layout.check().ok()?;
-        self.check_room().ok()?;
-        let draft = self.add_nameless(layout);
-        self.drafts.insert(draft, self.counters.uptime_ms + LEASE_MS);
+        self.tree.check_room().ok()?;
+        let draft = self.tree.add_nameless(layout, &mut self.context);
+        self.objects.keep_draft(draft, self.context.uptime_ms() + LEASE_MS);
 
         // A drain waits for the leases on its servers, and an unused one lasts a minute.
         let lease = self.lease_slot((draft, 0), layout, avoid).ok();
-        let lease = lease.filter(|lease| !lease.chain.iter().any(|id| self.draining.contains(id)));
+        let lease =
+            lease.filter(|lease| !lease.chain.iter().any(|id| self.servers.is_draining(*id)));
         if lease.is_none() {
             self.discard_draft(draft);
         }
@@ -164,7 +166,7 @@ impl Namespace {
             Destination::Make(make, _) if make.layout == layout => &mut make.update,
             Destination::Update(subject, update, _) => {
                 // Another client may have written to the file, and its bytes must stay.
-                let file = &self.inodes[&self.subject(subject)?];
+                let file = &self.tree[self.tree.subject(subject)?];
                 if file.size > 0 || file.layout != Some(layout) {
                     return Err(InodeError::NoRoom);
                 }
@@ -186,30 +188,30 @@ impl Namespace {
 
     /// Returns the draft's layout, or `None` unless this is the first commit of its current lease.
     fn commit_to_spare(&mut self, draft: InodeId, commit: &Commit) -> Option<Layout> {
-        let inode = self.drafts.get(&draft).map(|_| &self.inodes[&draft])?;
+        let inode = self.draft(draft).ok()?;
         let layout = inode.layout?;
         let is_first = inode.size == 0
             && commit.length > 0
             && commit.writes.is_empty()
-            && self.writing.get(&(draft, 0)) == Some(&commit.handle)
-            && !self.chunks.contains_key(&commit.handle);
+            && self.leases.writing((draft, 0)) == Some(commit.handle)
+            && !self.chunks.contains(commit.handle);
         if !is_first {
             return None;
         }
 
         self.commit(commit).ok()?;
-        self.set_length(draft, commit.length.into());
+        self.tree.set_length(draft, commit.length.into(), &self.context);
         Some(layout)
     }
 
     fn move_first_chunk(&mut self, draft: InodeId, file: InodeId, handle: Handle) {
-        self.revoke_within(draft, 0..=0);
-        let moved = self.slots.remove(&(draft, 0));
+        self.leases.revoke_within(draft, 0..=0);
+        let moved = self.chunks.in_slot((draft, 0));
         assert_eq!(moved, Some(handle), "the commit has put the chunk into the draft");
 
         // An empty file has a chunk after a write of no bytes.
-        self.release_chunks(file, 0);
-        self.slots.insert((file, 0), handle);
+        self.release_chunks(file);
+        self.chunks.move_slot((draft, 0), (file, 0));
     }
 }
 

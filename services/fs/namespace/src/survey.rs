@@ -8,14 +8,13 @@ use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
 
-use crate::chunks::{Chunk, Handle};
 use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
 
+use crate::chunks::{Chunk, Handle};
 use crate::disks::{Check, DamagedFile, DiskState};
-use crate::leases::{Grant, Slot};
-use crate::tree::ROOT;
-use crate::{Error, Health, Namespace, Path, Reports, ServerHealth};
+use crate::tables::{Grant, ROOT, Slot};
+use crate::{Error, Health, InodeId, Namespace, Path, Reports, ServerHealth};
 
 /// Maximum number of paths in one [`Affected`].
 const MAX_PATHS: usize = 200;
@@ -84,13 +83,12 @@ pub struct Drain {
 impl Namespace {
     pub(crate) fn health(&self, reports: &Reports) -> Health {
         let mut health = Health { chunks: self.chunks.len() as u64, ..Health::default() };
-        for (id, server) in self.servers.clone() {
+        for (id, server) in self.servers.all().clone() {
             health.servers.insert(id, ServerHealth { server, chunks: 0, bytes: 0, damaged: 0 });
         }
-        let staying = self.staying().count().max(1);
-        for (handle, chunk) in self.chunks.iter().filter(|(handle, _)| !self.is_indirect(**handle))
-        {
-            let available = reports.available(self, *handle, chunk);
+        let staying = self.servers.staying().count().max(1);
+        for (handle, chunk) in self.chunks.direct() {
+            let available = reports.available(&self.servers, *handle, chunk);
             health.unavailable += u64::from(available == 0);
             health.under_replicated += u64::from(available < staying.min(chunk.copies.into()));
             for id in &chunk.holders {
@@ -107,8 +105,8 @@ impl Namespace {
     #[must_use]
     pub fn survey(&self, reports: &Reports) -> Survey {
         let (mut lost, mut short) = (BTreeSet::new(), BTreeSet::new());
-        let staying = self.staying().count().max(1);
-        for handle in self.chunks.keys().filter(|handle| !self.is_indirect(**handle)) {
+        let staying = self.servers.staying().count().max(1);
+        for (handle, _) in self.chunks.direct() {
             match self.condition(reports, *handle, staying) {
                 Condition::Healthy => {}
                 Condition::Short => drop(short.insert(*handle)),
@@ -123,7 +121,7 @@ impl Namespace {
             health: self.health(reports),
             lost: self.affected(&lost, is_lost),
             under_replicated: self.affected(&short, |slot, source| !is_lost(slot, source)),
-            draining: self.draining.clone(),
+            draining: self.servers.draining().clone(),
             restarting: reports.roster.restarting.clone(),
         }
     }
@@ -134,10 +132,13 @@ impl Namespace {
     pub fn damaged_chunks(&self, reports: &Reports) -> Vec<Chunk> {
         let reported: BTreeSet<_> = reports.damaged.values().flatten().copied().collect();
         let damaged = reported.into_iter().filter_map(|handle| {
-            let stored = self.chunks.get(&handle).filter(|_| !self.is_indirect(handle))?;
+            if self.chunks.is_indirect(handle) {
+                return None;
+            }
+            let stored = self.chunks.get(handle)?;
             let mut chunk = self.locate(handle, stored);
-            chunk.holders.retain(|id| self.is_up(*id));
-            let is_damaged = reports.available(self, handle, stored) == 0;
+            chunk.holders.retain(|id| self.servers.is_up(*id));
+            let is_damaged = reports.available(&self.servers, handle, stored) == 0;
             (is_damaged && !chunk.holders.is_empty()).then_some(chunk)
         });
         damaged.collect()
@@ -147,14 +148,14 @@ impl Namespace {
     /// not reported yet. Until that is known, a lost chunk can look under-replicated or healthy.
     #[must_use]
     pub fn unconfirmed_holder(&self, reports: &Reports) -> Option<NodeId> {
-        let up = self.servers.keys().copied().filter(|id| self.is_up(*id));
+        let up = self.servers.up().map(|(id, _)| id);
         // A server with a hung disk must not withhold the answer for ever.
         let (confirmed, others): (BTreeSet<_>, _) = up.partition(|id| {
             reports.is_restarting(*id) || reports.doubt_ms(*id).is_none_or(|ms| ms > REPORT_WAIT_MS)
         });
         others.into_iter().find(|&id| {
-            self.held_by(id, Handle::default()).any(|handle| {
-                let chunk = &self.chunks[&handle];
+            self.chunks.held().by(id, Handle::default()).any(|handle| {
+                let chunk = &self.chunks[handle];
                 let is_intact = |id| reports.is_intact(id, handle, chunk);
                 let is_copy = |other: &NodeId| confirmed.contains(other) && is_intact(*other);
                 is_intact(id) && !chunk.holders.iter().any(is_copy)
@@ -173,7 +174,9 @@ impl Namespace {
     #[must_use]
     pub fn departure(&self, reports: &Reports, leaving: &BTreeSet<NodeId>) -> Option<Drain> {
         let mut running = BTreeSet::new();
-        for &id in self.servers.keys().filter(|id| !leaving.contains(id) && self.is_up(**id)) {
+        for &id in
+            self.servers.all().keys().filter(|id| !leaving.contains(id) && self.servers.is_up(**id))
+        {
             if reports.last_heartbeat_ms.contains_key(&id) && reports.silent_ms(id) <= RUNNING_MS {
                 running.insert(id);
             } else if reports.silent_ms(id) <= STOPPED_MS {
@@ -186,9 +189,9 @@ impl Namespace {
         // The roster follows the removal of a disk only at the next tick.
         running.retain(|id| self.disk_state(*id) != Some(DiskState::Removed));
         let (mut movable, mut only_copies) = (BTreeSet::new(), BTreeSet::new());
-        for handle in leaving.iter().flat_map(|id| self.held_by(*id, Handle::default())) {
-            let chunk = &self.chunks[&handle];
-            if reports.available(self, handle, chunk) > 0 {
+        for handle in leaving.iter().flat_map(|id| self.chunks.held().by(*id, Handle::default())) {
+            let chunk = &self.chunks[handle];
+            if reports.available(&self.servers, handle, chunk) > 0 {
                 movable.insert(handle);
             }
             let is_copy =
@@ -203,19 +206,23 @@ impl Namespace {
         // The lease of a writer that has given up lasts for a minute. Should the writer return, its
         // chunk would still reach a server that stays.
         let is_awaited = |grant: &Grant| {
-            let is_idle = self.counters.uptime_ms - grant.used_at_ms > IDLE_LEASE_MS;
+            let is_idle = self.context.uptime_ms() - grant.used_at_ms > IDLE_LEASE_MS;
             let on_leaving = grant.chain.iter().filter(|id| leaving.contains(id)).count();
             on_leaving > 0 && (!is_idle || on_leaving == grant.chain.len())
         };
-        let leased = self.grants.iter().filter(|(_, grant)| is_awaited(grant));
+        let leased = self.leases.iter().filter(|(_, grant)| is_awaited(grant));
         movable.extend(leased.map(|(handle, _)| *handle).filter(|h| !only_copies.contains(h)));
-        let others = || self.staying().filter(|id| !leaving.contains(id));
+        let others = || self.servers.staying().filter(|id| !leaving.contains(id));
         Some(Drain {
             chunks: movable.len() as u64,
-            takes_chunks: leaving.iter().any(|id| self.is_up(*id) && !self.draining.contains(id)),
+            takes_chunks: leaving
+                .iter()
+                .any(|id| self.servers.is_up(*id) && !self.servers.is_draining(*id)),
             only_copies: self.affected(&only_copies, |_, _| true),
             down: others().filter(|id| !running.contains(id)).collect(),
-            full: others().filter(|id| running.contains(id) && self.servers[id].is_full).collect(),
+            full: others()
+                .filter(|id| running.contains(id) && self.servers.all()[id].is_full)
+                .collect(),
         })
     }
 
@@ -223,13 +230,15 @@ impl Namespace {
     #[must_use]
     pub fn trashed_bytes(&self, server: NodeId) -> u64 {
         let mut references = BTreeMap::<Handle, u32>::new();
-        let files = self.trash.values().flat_map(|trashed| self.subtree(trashed.root));
-        for (_, handle) in files.flat_map(|file| self.slots_of(file, 0)) {
-            self.sources(handle).for_each(|source| *references.entry(source).or_default() += 1);
+        let files = self.trash.iter().flat_map(|(_, trashed)| self.tree.subtree(trashed.root));
+        for (_, handle) in files.flat_map(|file| self.chunks.slots_of(file, 0)) {
+            self.chunks
+                .sources(handle)
+                .for_each(|source| *references.entry(source).or_default() += 1);
         }
         let freed = references.into_iter().filter_map(|(handle, count)| {
-            let chunk = &self.chunks[&handle];
-            (chunk.references == count && chunk.holders.contains(&server)).then_some(chunk.length)
+            let chunk = &self.chunks[handle];
+            (chunk.references() == count && chunk.holders.contains(&server)).then_some(chunk.length)
         });
         freed.map(u64::from).sum()
     }
@@ -240,18 +249,18 @@ impl Namespace {
     /// Fails if the path does not exist.
     pub fn check(&self, reports: &Reports, path: &Path, skip: u64) -> Result<Check, Error> {
         let (mut check, mut page_bytes) = (Check::default(), 0);
-        let staying = self.staying().count().max(1);
-        let mut stack = vec![(self.resolve(path)?, path.to_string())];
+        let staying = self.servers.staying().count().max(1);
+        let mut stack = vec![(self.tree.resolve(path)?, path.to_string())];
         while let Some((id, path)) = stack.pop() {
-            if self.inodes[&id].is_directory() {
+            if self.tree[id].is_directory() {
                 let (first, parent) = (stack.len(), path.trim_end_matches('/'));
-                let children = self.children(id, "");
+                let children = self.tree.children(id, "");
                 stack.extend(children.map(|(name, child)| (child, format!("{parent}/{name}"))));
                 stack[first..].reverse();
                 continue;
             }
             let mut file = DamagedFile { path, chunks: 0, lost: 0, under_replicated: 0 };
-            for (index, handle) in self.slots_of(id, 0) {
+            for (index, handle) in self.chunks.slots_of(id, 0) {
                 file.chunks += 1;
                 let condition = |source| match self.condition(reports, source, staying) {
                     Condition::Lost if !self.has_lost(reports, (id, index), source) => {
@@ -259,7 +268,7 @@ impl Namespace {
                     }
                     condition => condition,
                 };
-                let sources = self.sources(handle).map(condition);
+                let sources = self.chunks.sources(handle).map(condition);
                 match sources.max().unwrap_or(Condition::Healthy) {
                     Condition::Healthy => {}
                     Condition::Short => file.under_replicated += 1,
@@ -287,11 +296,11 @@ impl Namespace {
 
     /// The condition of a chunk in a cluster of `staying` servers.
     fn condition(&self, reports: &Reports, handle: Handle, staying: usize) -> Condition {
-        let chunk = &self.chunks[&handle];
-        let available = reports.available(self, handle, chunk);
-        if self.is_logged(handle) || available >= staying.min(chunk.copies.into()) {
+        let chunk = &self.chunks[handle];
+        let available = reports.available(&self.servers, handle, chunk);
+        if self.chunks.logged().contains(handle) || available >= staying.min(chunk.copies.into()) {
             Condition::Healthy
-        } else if available + reports.awaited(self, chunk) == 0 {
+        } else if available + reports.awaited(&self.servers, chunk) == 0 {
             Condition::Lost
         } else {
             Condition::Short
@@ -300,11 +309,11 @@ impl Namespace {
 
     /// Whether the slot needs lost bytes of `source`, a chunk without an intact copy.
     fn has_lost(&self, reports: &Reports, slot: Slot, source: Handle) -> bool {
-        if !self.chunks[&source].holders.iter().any(|id| self.is_up(*id)) {
+        if !self.chunks[source].holders.iter().any(|id| self.servers.is_up(*id)) {
             return true;
         }
         // The slot of a truncated file uses only the start of its chunk.
-        let (handle, chunk) = self.base(self.slots[&slot], Some(slot));
+        let (handle, chunk) = self.chunks.base(source, Some(slot));
         let used = 0..chunk.length;
         let Some(reads) = self.composite_reads(handle, chunk.stamp, &used) else {
             return reports.has_lost(source, &used);
@@ -322,8 +331,8 @@ impl Namespace {
             return Affected::default();
         }
         let (mut files, mut hit) = (BTreeSet::new(), BTreeSet::new());
-        for (&slot, &handle) in &self.slots {
-            let sources = self.sources(handle).filter(|source| chunks.contains(source));
+        for (&slot, &handle) in self.chunks.slots_from(InodeId(0)) {
+            let sources = self.chunks.sources(handle).filter(|source| chunks.contains(source));
             for source in sources.filter(|source| counts(slot, *source)) {
                 files.insert(slot.0);
                 hit.insert(source);
@@ -331,7 +340,8 @@ impl Namespace {
         }
 
         let (mut paths, wanted) = (Vec::new(), files.len().min(MAX_PATHS));
-        let deleted = self.trash.values().map(|trashed| (trashed.root, trashed.path.to_string()));
+        let deleted =
+            self.trash.iter().map(|(_, trashed)| (trashed.root, trashed.path.to_string()));
         for (root, path) in [(ROOT, String::new())].into_iter().chain(deleted) {
             let note = if root == ROOT { "" } else { " (in the trash)" };
             let mut stack = vec![(root, path)];
@@ -341,10 +351,9 @@ impl Namespace {
                 if files.contains(&id) {
                     paths.push(format!("{path}{note}"));
                 }
-                let (first, children) = (stack.len(), self.children(id, ""));
-                let children = children.filter(|(_, child)| {
-                    files.contains(child) || self.inodes[child].is_directory()
-                });
+                let (first, children) = (stack.len(), self.tree.children(id, ""));
+                let children = children
+                    .filter(|(_, child)| files.contains(child) || self.tree[*child].is_directory());
                 stack.extend(children.map(|(name, child)| (child, format!("{path}/{name}"))));
                 stack[first..].reverse();
             }

@@ -7,14 +7,18 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
 
+use crate::features::Feature;
 use crate::inode::{Kind, MAX_BLOCKED, NEWEST_DELETION};
 use crate::objects::keys::displaced_name;
-use crate::removals::Remover;
-use crate::tree::{EntryName, ROOT};
-use crate::{Access, Error, InodeId, Namespace, Path};
+use crate::tables::{Context, EntryName, ROOT, RUN_GAP_MS, Remover, Trash, Tree};
+use crate::{Access, Error, InodeId, Path};
 
-/// A longer pause between two deletions ends a run.
-const RUN_GAP_MS: u64 = 10_000;
+/// Moves inodes from the trash to the tree. No other table changes.
+pub(crate) struct Undelete<'a> {
+    tree: &'a mut Tree,
+    trash: &'a mut Trash,
+    context: &'a mut Context,
+}
 
 /// The newest directory in the trash for each path. A missing directory gets its owner and mode.
 type Models = BTreeMap<Path, InodeId>;
@@ -47,107 +51,76 @@ fn moved(path: &Path, from: &Path, to: &Path) -> Result<Path, Error> {
     path.names().skip(from.names().count()).try_fold(to.clone(), |path, name| path.join(name))
 }
 
-impl Namespace {
-    pub(crate) fn undelete(&mut self, path: &Path) -> Result<InodeId, Error> {
-        Ok(self.restore_deleted(path, self.newest_deletion(path)?, path)?[0])
+impl<'a> Undelete<'a> {
+    pub(crate) fn new(tree: &'a mut Tree, trash: &'a mut Trash, context: &'a mut Context) -> Self {
+        Self { tree, trash, context }
+    }
+
+    /// Restores the newest deletion at a path.
+    pub(crate) fn newest(&mut self, path: &Path) -> Result<InodeId, Error> {
+        Ok(self.restore(path, self.newest_deletion(path)?, path)?[0])
     }
 
     fn newest_deletion(&self, path: &Path) -> Result<u64, Error> {
-        let newest = || self.trash.iter().rev();
-        let whole = newest().find(|(_, trashed)| trashed.path == *path).map(|(number, _)| *number);
-        // An interrupted `rm -rf` leaves the directory, and so do `rm dir/*` and S3 clients.
-        let part = newest().find(|(number, trashed)| {
-            trashed.path.starts_with(path) && self.removals.is_deliberate(**number)
-        });
-        let part = part.map(|(number, _)| *number);
-        let chosen = match self.find(path) {
-            Some(_) => part.or(whole),
-            // A prefix leaves nothing in the trash, so `whole` may be much older than its keys.
-            None if self.has_level_6 => whole.max(part),
-            None => whole.or(part),
-        };
-        chosen.ok_or(Error::NotFound)
+        self.trash.newest(path, self.tree.find(path).is_some(), self.context).ok_or(Error::NotFound)
     }
 
     /// Moves the deletion with this path and number out of the trash. The deletion of one name, also
     /// below the path, brings its run along. Returns the inode at `to`, and then the blocked ones.
-    pub(crate) fn restore_deleted(
+    pub(crate) fn restore(
         &mut self,
         path: &Path,
         number: u64,
         to: &Path,
     ) -> Result<Vec<InodeId>, Error> {
-        let is_newest = self.has_level_6 && number == NEWEST_DELETION;
+        let is_newest = self.context.has(Feature::UndeleteByKey) && number == NEWEST_DELETION;
         let number = if is_newest { self.newest_deletion(path)? } else { number };
-        if self.removals.records.contains_key(&number) && self.trash[&number].path.starts_with(path)
-        {
+        if self.trash.record(number).is_some() && self.trash[number].path.starts_with(path) {
             return self.restore_run(path, number, to);
         }
-        let trashed = self.trash.get(&number).filter(|trashed| trashed.path == *path);
+        let trashed = self.trash.get(number).filter(|trashed| trashed.path == *path);
         let root = trashed.ok_or(Error::NotFound)?.root;
-        if self.resolve(to).is_ok() {
+        if self.tree.resolve(to).is_ok() {
             return Err(Error::Exists);
         }
-        let access = self.inodes[&root].access.clone();
+        let access = self.tree[root].access.clone();
         self.restore_parents(to)?;
-        let entry = self.make_parents(to, &access.owner)?;
-        self.take_trashed(number);
-        self.link(entry, root);
-        if self.has_level_6 && to != path {
-            self.drop_settings_below(root);
+        let entry = self.tree.make_parents(to, &access.owner, self.context)?;
+        self.trash.take(number);
+        self.tree.link(entry, root, self.context);
+        if self.context.has(Feature::UndeleteByKey) && to != path {
+            self.tree.drop_settings_below(root, self.context);
         }
         Ok(vec![root])
-    }
-
-    /// The run of deletions at or below `path` that ends with `newest`, newest first.
-    fn run_of(&self, path: &Path, newest: u64) -> Vec<u64> {
-        let last = self.removals.records[&newest];
-        let mut later_ms = self.trash[&newest].uptime_ms;
-        let earlier = self.trash.range(..=newest).rev();
-        let close = earlier.map_while(|(number, trashed)| {
-            if later_ms - trashed.uptime_ms > RUN_GAP_MS {
-                return None;
-            }
-            // A lock file that another program has just removed must not come back.
-            let belongs = self.removals.records.get(number).is_some_and(|record| {
-                record.remover != Remover::Replacement
-                    && (!record.is_temporary || record.remover == last.remover)
-                    && trashed.path.starts_with(path)
-            });
-            if belongs {
-                later_ms = trashed.uptime_ms;
-            }
-            Some((belongs || *number == newest).then_some(*number))
-        });
-        close.flatten().collect()
     }
 
     /// Restores the run that ends with the deletion `newest`, with `to` in place of `path`. Names
     /// that are taken are left alone.
     fn restore_run(&mut self, path: &Path, newest: u64, to: &Path) -> Result<Vec<InodeId>, Error> {
-        let last = self.trash[&newest].clone();
-        let remover = self.removals.records[&newest].remover;
+        let last = self.trash[newest].clone();
+        let remover = self.trash.record(newest).expect("a run ends with a record").remover;
         // The key `t` may have been deleted together with the keys below `t/`.
         let is_one_file = last.path == *path
-            && !self.inodes[&last.root].is_directory()
-            && !(self.has_level_6 && remover == Remover::Object);
-        let numbers = if is_one_file { Vec::from([newest]) } else { self.run_of(path, newest) };
-        let since_ms = numbers.last().map_or(0, |oldest| self.trash[oldest].uptime_ms);
+            && !self.tree[last.root].is_directory()
+            && !(self.context.has(Feature::UndeleteByKey) && remover == Remover::Object);
+        let numbers =
+            if is_one_file { Vec::from([newest]) } else { self.trash.run_of(path, newest) };
+        let since_ms = numbers.last().map_or(0, |oldest| self.trash[*oldest].uptime_ms);
         let mut run = Run { path, to, models: Models::new(), restored: BTreeSet::new() };
-        if self.has_level_6 {
+        if self.context.has(Feature::UndeleteByKey) {
             run.models = self.models(path, to);
-        } else if self.find(to).is_none() {
+        } else if self.tree.find(to).is_none() {
             self.restore_parents(to)?;
         }
 
         // A directory was removed after its entries, so it comes back before them.
         let (mut times, mut blocked) = (BTreeMap::new(), Vec::new());
         for number in numbers {
-            let trashed = self.trash[&number].clone();
-            let record = self.removals.records[&number];
+            let trashed = self.trash[number].clone();
+            let record = self.trash.record(number).expect("a run consists of records");
             match self.restore_name(&mut run, &trashed.path, trashed.root, record.remover) {
                 Ok(target) => {
-                    self.take_trashed(number);
+                    self.trash.take(number);
                     times.insert(target.parent(), record.parent_modified_ms);
                 }
                 Err(Obstacle::Blocked) => blocked.push(trashed.root),
@@ -158,17 +131,18 @@ impl Namespace {
             return Err(Error::Exists);
         }
 
-        for link in self.removals.links.clone().range(..newest).rev().map(|(_, link)| link) {
+        // The loop reads a clone, which shares all tables, while it changes the tree.
+        for (_, link) in self.trash.clone().links(..newest).rev() {
             if link.uptime_ms + RUN_GAP_MS < since_ms || is_one_file {
                 break;
             }
             let is_due = link.remover == remover && link.path.starts_with(path);
-            let has_name = self.directories_of(link.file).next().is_some();
+            let has_name = self.tree.directories_of(link.file).next().is_some();
             if !is_due || !has_name {
                 continue;
             }
             match self.restore_name(&mut run, &link.path, link.file, remover) {
-                Ok(_) => self.change_details(link.file).further_links += 1,
+                Ok(_) => self.tree.count_link(link.file, self.context),
                 Err(Obstacle::Blocked) => blocked.push(link.file),
                 Err(Obstacle::Superseded) => {}
             }
@@ -176,11 +150,11 @@ impl Namespace {
 
         // The oldest removal in each directory knows its time before the run.
         for (directory, modified_ms) in times.into_iter().filter(|(at, _)| at.starts_with(to)) {
-            let id = self.resolve(&directory)?;
-            self.inodes[&id].modified_ms = modified_ms;
+            let id = self.tree.resolve(&directory)?;
+            self.tree.set_modified(id, modified_ms);
         }
-        blocked.truncate(if self.has_level_6 { MAX_BLOCKED } else { 0 });
-        blocked.insert(0, self.resolve(to)?);
+        blocked.truncate(if self.context.has(Feature::UndeleteByKey) { MAX_BLOCKED } else { 0 });
+        blocked.insert(0, self.tree.resolve(to)?);
         Ok(blocked)
     }
 
@@ -193,11 +167,13 @@ impl Namespace {
         remover: Remover,
     ) -> Result<Path, Obstacle> {
         let target = moved(deleted, run.path, run.to)?;
-        let access = self.inodes[&id].access.clone();
-        if !self.has_level_6 {
-            self.find(&target).map_or(Ok(()), |_| Err(Error::Exists))?;
-            let entry = self.make_parents(&target, &access.owner)?;
-            self.link(entry, id);
+        let access = self.tree[id].access.clone();
+        if !self.context.has(Feature::UndeleteByKey) {
+            if self.tree.find(&target).is_some() {
+                return Err(Obstacle::Blocked);
+            }
+            let entry = self.tree.make_parents(&target, &access.owner, self.context)?;
+            self.tree.link(entry, id, self.context);
             return Ok(target);
         }
 
@@ -206,22 +182,25 @@ impl Namespace {
         let is_object = remover == Remover::Object;
         let shares = |other| is_object && (run.to == run.path || run.restored.contains(&other));
         let prefix_owner = is_object.then_some(access.owner.as_str());
-        self.check_room()?;
+        self.tree.check_room()?;
         let (parent, made) = self.restore_way(&target, &run.models, prefix_owner, &shares)?;
         let name = target.name().ok_or(Error::IsRoot)?;
 
-        let is_directory = self.inodes[&id].is_directory();
-        let displaced = displaced_name(name).filter(|_| is_object && !is_directory);
-        let obstacle = |other| match other == id || run.restored.contains(&other) {
-            true => Obstacle::Superseded,
-            false => Obstacle::Blocked,
+        let is_directory = self.tree[id].is_directory();
+        let displaced = if is_object && !is_directory { displaced_name(name) } else { None };
+        let obstacle = |other| {
+            if other == id || run.restored.contains(&other) {
+                Obstacle::Superseded
+            } else {
+                Obstacle::Blocked
+            }
         };
-        if let Some(other) = displaced.as_ref().and_then(|name| self.lookup((parent, name))) {
+        if let Some(other) = displaced.as_ref().and_then(|name| self.tree.lookup((parent, name))) {
             return Err(obstacle(other));
         }
-        let name = match self.lookup((parent, name)) {
+        let name = match self.tree.lookup((parent, name)) {
             None => name,
-            Some(other) => match (is_directory, self.inodes[&other].is_directory()) {
+            Some(other) => match (is_directory, self.tree[other].is_directory()) {
                 (true, true) => return Err(Obstacle::Superseded),
                 (false, true) if shares(other) => displaced.as_deref().ok_or(Obstacle::Blocked)?,
                 (true, false) if shares(other) => self.displace((parent, name)).map(|()| name)?,
@@ -229,37 +208,45 @@ impl Namespace {
             },
         };
 
-        self.link((parent, name), id);
+        self.tree.link((parent, name), id, self.context);
         run.restored.extend(made.into_iter().chain([id]));
         if run.to != run.path {
-            self.drop_settings_below(id);
+            self.tree.drop_settings_below(id, self.context);
         }
         Ok(target)
     }
 
     /// Gives a file its escaped name, so that a directory can have the plain one.
     fn displace(&mut self, entry: EntryName<'_>) -> Result<(), Error> {
-        let file = self.lookup(entry).filter(|id| self.kind(*id) == Kind::File);
-        let escaped = displaced_name(entry.1).filter(|name| self.lookup((entry.0, name)).is_none());
+        let file = self.tree.lookup(entry).filter(|id| self.tree.kind(*id) == Kind::File);
+        let escaped =
+            displaced_name(entry.1).filter(|name| self.tree.lookup((entry.0, name)).is_none());
         let (file, escaped) = file.zip(escaped).ok_or(Error::NotADirectory)?;
-        self.unlink(entry);
-        self.attach((entry.0, &escaped), file);
+        self.tree.unlink(entry, self.context);
+        self.tree.attach((entry.0, &escaped), file, self.context);
         Ok(())
     }
 
     /// The directories in the trash that are above the new place of a run, or part of its tree.
     fn models(&self, path: &Path, to: &Path) -> Models {
-        let directories = self.trash.values().filter(|old| self.inodes[&old.root].is_directory());
-        let placed = directories.filter_map(|old| match old.path.starts_with(path) {
-            true => Some((moved(&old.path, path, to).ok()?, old.root)),
-            false => to.starts_with(&old.path).then(|| (old.path.clone(), old.root)),
+        let directories = self
+            .trash
+            .iter()
+            .map(|(_, trashed)| trashed)
+            .filter(|old| self.tree[old.root].is_directory());
+        let placed = directories.filter_map(|old| {
+            if old.path.starts_with(path) {
+                Some((moved(&old.path, path, to).ok()?, old.root))
+            } else {
+                to.starts_with(&old.path).then(|| (old.path.clone(), old.root))
+            }
         });
         placed.collect()
     }
 
     /// Makes the missing directories above `path`. One that is in the trash gives its owner and mode.
     fn restore_parents(&mut self, path: &Path) -> Result<(), Error> {
-        if !self.has_objects || self.find(&path.parent()).is_some() {
+        if !self.context.has(Feature::Removals) || self.tree.find(&path.parent()).is_some() {
             return Ok(());
         }
         self.restore_way(path, &self.models(path, path), None, &|_| false).map(drop)
@@ -278,28 +265,33 @@ impl Namespace {
         let (mut model, mut made) = (None, Vec::new());
         for name in path.parent().names() {
             at = at.join(name)?;
-            model = models.get(&at).copied().or_else(|| self.lookup((model?, name)));
-            let found = self.lookup((directory, name));
-            if let Some(child) = found.filter(|id| self.inodes[id].is_directory() || !shares(*id)) {
+            model = models.get(&at).copied().or_else(|| self.tree.lookup((model?, name)));
+            let found = self.tree.lookup((directory, name));
+            if let Some(child) = found.filter(|id| self.tree[*id].is_directory() || !shares(*id)) {
                 directory = child;
                 continue;
             }
 
-            let entry = (self.changeable(directory)?, name);
+            let entry = (self.tree.changeable(directory)?, name);
             found.map(|_| self.displace(entry)).transpose()?;
-            let original = model.filter(|id| self.inodes[id].is_directory());
+            let original = model.filter(|id| self.tree[*id].is_directory());
             directory = match (original, prefix_owner) {
-                (None, Some(owner)) => self.add_prefix(entry, owner),
+                (None, Some(owner)) => self.tree.add_prefix(entry, owner, self.context),
                 (original, _) => {
                     // Without an original, the nearest directory's protection is the safe choice.
                     let like = original.unwrap_or(directory);
-                    let id = self.add(entry, None, Access::clone(&self.inodes[&like].access));
-                    self.copy_owners(like, id);
+                    let id = self.tree.add(
+                        entry,
+                        None,
+                        Access::clone(&self.tree[like].access),
+                        self.context,
+                    );
+                    self.tree.copy_owners(like, id, self.context);
                     id
                 }
             };
             made.push(directory);
         }
-        Ok((self.changeable(directory)?, made))
+        Ok((self.tree.changeable(directory)?, made))
     }
 }

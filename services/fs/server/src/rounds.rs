@@ -4,7 +4,7 @@
 //! primary commits it at the master. The writes are acknowledged only after that commit.
 //!
 //! Next: `Store::prepare` in `store.rs` for the disk. The commit is a command without the bytes: it
-//! passes `master.rs` and the replicated log, and ends at `commit` in `namespace/src/leases.rs`.
+//! passes `master.rs` and the replicated log, and ends at `commit` in `namespace/src/writes.rs`.
 
 use std::sync::{Arc, Mutex};
 use std::time::Instant;

@@ -167,6 +167,7 @@ impl World {
             bail!("{} users are waiting", recorded.busy_users);
         }
         self.check_no_garbage(master)?;
+        master.assert_invariants();
         let (mut checker, hole) = (recorded.clone(), Bytes::from(vec![0; CHUNK_BYTES as usize]));
         for (&file, (_, floor)) in &recorded.files {
             let stored = contents.keys().filter(|(of, _)| *of == file).map(|(_, index)| *index);

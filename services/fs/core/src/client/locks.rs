@@ -1,7 +1,7 @@
 //! A mount's locks on one file, and who decides on them: the master, or the mount under a delegation.
 //!
 //! The first lock goes to the master, whose answer may offer a delegation. A mount that locks again
-//! takes the offer, so a single lock costs nothing more. `namespace/src/delegations.rs` has the
+//! takes the offer, so a single lock costs nothing more. `namespace/src/tables/locks.rs` has the
 //! master's part.
 
 use alloc::vec::Vec;

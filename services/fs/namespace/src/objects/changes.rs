@@ -1,25 +1,23 @@
-//! Changes buckets, drafts and objects. Each change checks all that can fail before it touches anything.
+//! Changes buckets, drafts, uploads and objects. Each change checks all that can fail before it touches anything.
 //!
-//! Next: `../logged.rs` keeps small contents, and `folders.rs` gives the object its name. The result
+//! Next: `../tables/chunks/logged.rs` keeps small contents, and `folders.rs` gives the object its name. The result
 //! of a put returns through `server/src/master.rs` to `Gateway::commit` in `s3/src/write.rs`.
 
+use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::BitAnd;
 
-use crate::chunks::Rules;
-
 use super::keys::{escape, is_plain, split};
-use super::{Attributes, Body, Condition, Key, MAX_KEY_BYTES, ObjectOp, Put, SOURCE_MODE};
+use super::{
+    Attributes, Body, Condition, DRAFT_MS, Key, ObjectOp, Put, SOURCE_MODE, Upload, lookup, uploads,
+};
+use crate::chunks::Rules;
+use crate::features::Feature;
 use crate::inode::{InodeError, Kind};
 use crate::quotas::Amount;
-use crate::removals::Remover;
-use crate::tree::Inode;
-use crate::update::check_attributes;
+use crate::tables::{Extent, Inode, Remover, check_attributes};
 use crate::{Access, Error, InodeId, Layout, Namespace, Path};
-
-/// Time without a write after which a draft is freed, as after the crash of its writer.
-const DRAFT_MS: u64 = 3_600_000;
 
 type Changed = Result<Vec<InodeId>, InodeError>;
 
@@ -40,12 +38,22 @@ impl Namespace {
             ObjectOp::Remove(key, conditions) => drop(self.remove_object(&key, &conditions)?),
             ObjectOp::RemoveAndHide(key, conditions) => {
                 if let Some(folder) = self.remove_object(&key, &conditions)? {
-                    self.hide(folder);
+                    self.tree.hide(folder);
                 }
             }
             ObjectOp::SetAttribute(key, name, value) => {
-                let found = self.find_object(self.bucket(&key.bucket)?, &key.name);
-                self.set_attribute(found.ok_or(Error::NotFound)?, name, value, None)?;
+                let found = lookup::find_object(
+                    &self.tree,
+                    lookup::bucket(&self.tree, &key.bucket)?,
+                    &key.name,
+                );
+                self.tree.set_attribute(
+                    found.ok_or(Error::NotFound)?,
+                    name,
+                    value,
+                    None,
+                    &self.context,
+                )?;
             }
             ObjectOp::BeginUpload(key, owner, attributes) => {
                 self.begin_upload(key, owner, attributes)?;
@@ -54,7 +62,7 @@ impl Namespace {
                 self.put_part(&key, upload, number, draft, attributes)?;
             }
             ObjectOp::AbortUpload(key, upload) => {
-                let name = self.upload_name(&key, upload)?;
+                let name = uploads::find(&self.tree, &self.objects, &key, upload)?;
                 self.end_upload(&name);
             }
         }
@@ -63,18 +71,18 @@ impl Namespace {
 
     fn make_bucket(&mut self, path: &Path, owner: &str, attributes: Attributes) -> Changed {
         check_attributes(&attributes)?;
-        if self.find(path).is_some() {
+        if self.tree.find(path).is_some() {
             return Err(Error::Exists.into());
         }
-        self.check_quota_at(path, Amount::FILE)?;
-        let id = self.make_directory(path, Access::new(owner, 0o755))?;
-        self.replace_attributes(id, attributes);
+        self.limits().check_quota_at(path, Amount::FILE)?;
+        let id = self.tree.make_directory(path, Access::new(owner, 0o755), &mut self.context)?;
+        self.tree.replace_attributes(id, attributes, &self.context);
         Ok(vec![id])
     }
 
     fn remove_bucket(&mut self, path: &Path) -> Result<(), InodeError> {
-        let bucket = self.bucket(path)?;
-        let entry = self.entry_name(path)?;
+        let bucket = lookup::bucket(&self.tree, path)?;
+        let entry = self.tree.entry_name(path)?;
         if !self.is_empty_bucket(bucket) {
             return Err(Error::NotEmpty.into());
         }
@@ -86,78 +94,78 @@ impl Namespace {
 
     fn make_draft(&mut self, layout: Layout, intent: Option<(Key, u64)>) -> Changed {
         layout.check()?;
-        self.check_room()?;
+        self.tree.check_room()?;
         if let Some((key, size)) = intent {
-            self.check_put(&key, size)?;
+            self.limits().check_put(&key, size)?;
         }
-        let id = self.add_nameless(layout);
-        self.drafts.insert(id, self.counters.uptime_ms + DRAFT_MS);
+        let id = self.tree.add_nameless(layout, &mut self.context);
+        self.objects.keep_draft(id, self.context.uptime_ms() + DRAFT_MS);
         Ok(vec![id])
     }
 
-    pub(crate) fn add_nameless(&mut self, layout: Layout) -> InodeId {
-        let id = InodeId(self.next_number());
-        let access = self.intern(Access::new("synod", 0o644));
-        self.put_inode(id, Inode::new(Some(layout), access, self.counters.now_ms));
-        id
+    pub(crate) fn draft(&self, id: InodeId) -> Result<&Inode, InodeError> {
+        if self.objects.is_draft(id) { Ok(&self.tree[id]) } else { Err(InodeError::Stale) }
     }
 
-    /// Postpones the end of a draft that is being written.
-    pub(crate) fn extend_draft(&mut self, file: InodeId) {
-        if self.drafts.contains_key(&file) {
-            self.drafts.insert(file, self.counters.uptime_ms + DRAFT_MS);
-        }
+    fn begin_upload(
+        &mut self,
+        key: Key,
+        owner: String,
+        attributes: Attributes,
+    ) -> Result<(), InodeError> {
+        let (bucket, _) = self.limits().check_put(&key, 0)?;
+        Access::new(&owner, 0).check()?;
+        check_attributes(&attributes)?;
+        self.objects.check_room()?;
+        let id = self.context.next_number();
+        let upload = Upload { id, owner, started_ms: self.context.now_ms(), attributes };
+        self.objects.add_upload((bucket, key.name, id), upload, |id| self.tree.size_of(id));
+        Ok(())
     }
 
-    pub(crate) fn discard_draft(&mut self, id: InodeId) {
-        if self.drafts.remove(&id).is_some() {
-            self.free(id);
-        }
-    }
-
-    pub(crate) fn expire_drafts(&mut self) {
-        for (id, until_ms) in &self.drafts.clone() {
-            if self.counters.uptime_ms > *until_ms {
-                self.discard_draft(*id);
-            }
-        }
-    }
-
-    pub(super) fn draft(&self, id: InodeId) -> Result<&Inode, InodeError> {
-        self.drafts.get(&id).map(|_| &self.inodes[&id]).ok_or(InodeError::Stale)
-    }
-
-    /// Checks that the key may be changed. Returns the inodes on the way to it, and its object.
-    pub(crate) fn check_key(
-        &self,
+    fn put_part(
+        &mut self,
         key: &Key,
-    ) -> Result<(Vec<InodeId>, Option<InodeId>), InodeError> {
-        let bucket = self.bucket(&key.bucket)?;
-        if !(1..=MAX_KEY_BYTES).contains(&key.name.len()) {
-            return Err(Error::BadPath.into());
+        upload: u64,
+        number: u16,
+        draft: InodeId,
+        attributes: Attributes,
+    ) -> Result<(), InodeError> {
+        let name = uploads::find(&self.tree, &self.objects, key, upload)?;
+        check_attributes(&attributes)?;
+        let size = self.draft(draft)?.size;
+        // The sum reads every part, and only a quota needs it.
+        if self.tree.has_quotas() {
+            let others = self.objects.parts_of(upload).filter(|(other, _)| *other != number);
+            self.limits()
+                .check_put(key, others.map(|(_, id)| self.tree[id].size).sum::<u64>() + size)?;
         }
 
-        let way = self.way_to(key);
-        assert_eq!(way.first(), Some(&bucket), "the way begins at the bucket");
-        way.iter().try_for_each(|id| self.inodes[id].writable().map(drop))?;
-        Ok((way, self.find_object(bucket, &key.name)))
+        self.leases.revoke_file(draft);
+        self.tree.replace_attributes(draft, attributes, &self.context);
+        let replaced = self.objects.put_part(&name, number, draft, |id| self.tree.size_of(id));
+        if let Some(replaced) = replaced {
+            self.free(replaced);
+        }
+        Ok(())
     }
 
-    /// Checks that the key can get an object of this size. Returns the bucket, and the present object.
-    pub(super) fn check_put(
-        &self,
-        key: &Key,
-        size: u64,
-    ) -> Result<(InodeId, Option<InodeId>), InodeError> {
-        let (way, old) = self.check_key(key)?;
-        self.check_room()?;
+    /// Makes a file without a name from parts that were checked, and ends their upload.
+    fn join_parts(&mut self, key: &Key, upload: u64, parts: &[(u16, InodeId)]) -> InodeId {
+        let layout = uploads::joined_layout(&self.tree, parts);
+        let file = self.tree.add_nameless(layout, &mut self.context);
 
-        // Only the growth counts against a quota, so that a full bucket can replace an object.
-        let nearest = way.iter().rfind(|id| self.inodes[*id].is_directory());
-        let freed = old.map_or(Amount::default(), |old| self.amount_of(old));
-        let added = Amount { bytes: size, files: 1 }.without(freed);
-        self.check_object_quota(*nearest.expect("the bucket is a directory"), added)?;
-        Ok((way[0], old))
+        let chunks = parts.iter().flat_map(|(_, id)| self.chunks.slots_of(*id, 0));
+        let extents = chunks.map(|(_, source)| Extent {
+            source,
+            offset: 0,
+            length: self.chunks[source].length,
+        });
+        self.chunks.fill_with(file, layout, extents.collect(), &mut self.context);
+
+        let name = uploads::find(&self.tree, &self.objects, key, upload);
+        self.end_upload(&name.expect("the upload was checked"));
+        file
     }
 
     fn check_conditions(
@@ -166,24 +174,25 @@ impl Namespace {
         object: Option<InodeId>,
         conditions: &[Condition],
     ) -> Result<(), InodeError> {
-        let object = object.filter(|id| !self.is_hidden(*id));
+        let object = object.filter(|id| !self.tree.is_hidden(*id));
         for condition in conditions {
             let holds = match (condition, object) {
                 (Condition::Absent | Condition::Lacks(_), None) => true,
                 (_, None) => return Err(Error::NotFound.into()),
                 (Condition::Exists, Some(_)) => true,
                 (Condition::Absent, Some(_)) => false,
-                (Condition::Has(etag), Some(id)) => self.etag(id) == *etag,
-                (Condition::Lacks(etag), Some(id)) => self.etag(id) != *etag,
-                (Condition::Size(size), Some(id)) => self.inodes[&id].size == *size,
+                (Condition::Has(etag), Some(id)) => lookup::etag(&self.tree, id) == *etag,
+                (Condition::Lacks(etag), Some(id)) => lookup::etag(&self.tree, id) != *etag,
+                (Condition::Size(size), Some(id)) => self.tree[id].size == *size,
                 (Condition::ModifiedAt(time_s), Some(id)) => {
-                    self.inodes[&id].modified_ms / 1_000 == *time_s
+                    self.tree[id].modified_ms / 1_000 == *time_s
                 }
                 (Condition::StoredBy(time_ms), Some(id)) => {
-                    self.stored_ms(id, self.arrival_above(key)) <= *time_ms
+                    self.tree.stored_ms(id, lookup::arrival_above(&self.tree, key), &self.context)
+                        <= *time_ms
                 }
             };
-            if !holds && self.rules.put_checks_its_condition() {
+            if !holds && self.rules().put_checks_its_condition() {
                 return Err(InodeError::ConditionFailed);
             }
         }
@@ -202,19 +211,22 @@ impl Namespace {
             }
             Body::Draft(id) => Ok(self.draft(*id)?.size),
             Body::Copy(id, etag) => {
-                let inode = self.inodes.get(id).ok_or(InodeError::Stale)?;
-                let is_same = self.kind(*id) == Kind::File && self.etag(*id) == *etag;
+                let inode = self.tree.get(*id).ok_or(InodeError::Stale)?;
+                let is_same =
+                    self.tree.kind(*id) == Kind::File && lookup::etag(&self.tree, *id) == *etag;
                 if is_same { Ok(inode.size) } else { Err(InodeError::Stale) }
             }
-            Body::Parts(upload, parts) => self.check_parts(key, *upload, parts),
+            Body::Parts(upload, parts) => {
+                uploads::check_parts(&self.tree, &self.objects, key, *upload, parts)
+            }
         }
     }
 
-    /// Makes a file without a name from contents that were checked.
+    /// Makes a file without a name from contents that were checked. The caller sets its size.
     fn take_body(&mut self, key: &Key, body: Body) -> InodeId {
         match body {
             Body::Bytes(layout, bytes) => {
-                let id = self.add_nameless(layout);
+                let id = self.tree.add_nameless(layout, &mut self.context);
                 if !bytes.is_empty() {
                     self.log_contents(id, layout, bytes);
                 }
@@ -222,17 +234,17 @@ impl Namespace {
             }
             Body::Draft(id) => {
                 // From here on, the file neither expires nor can be discarded.
-                let expiry_ms = self.drafts.remove(&id);
-                assert!(expiry_ms.is_some(), "`check_body` has found the draft");
+                let was_draft = self.objects.take_draft(id);
+                assert!(was_draft, "`check_body` has found the draft");
                 // A late write of the draft's writer must not change the object.
-                self.revoke_within(id, 0..=u32::MAX);
+                self.leases.revoke_file(id);
                 id
             }
             Body::Copy(original, _) => {
-                let Inode { layout, size, .. } = self.inodes[&original];
-                let id = self.add_nameless(layout.expect("the original is a file"));
+                let layout = self.tree[original].layout.expect("the original is a file");
+                let id = self.tree.add_nameless(layout, &mut self.context);
                 self.share_chunks(original, id);
-                self.inodes[&id].size = size;
+
                 id
             }
             Body::Parts(upload, parts) => self.join_parts(key, upload, &parts),
@@ -242,12 +254,12 @@ impl Namespace {
     /// The rights that all sources of the contents grant.
     fn source_mode(&self, body: &Body) -> u16 {
         let of_part = |(_, id): &(u16, InodeId)| {
-            let stored = self.details.get(id)?.attribute(SOURCE_MODE)?;
+            let stored = self.tree.attribute(*id, SOURCE_MODE)?;
             Some(u16::from_le_bytes(stored[..].try_into().ok()?))
         };
         match body {
             // `check_body` refuses a missing source.
-            Body::Copy(id, _) => self.inodes.get(id).map_or(0, |source| source.access.mode),
+            Body::Copy(id, _) => self.tree.get(*id).map_or(0, |source| source.access.mode),
             Body::Parts(_, parts) => {
                 parts.iter().filter_map(of_part).fold(u16::MAX, BitAnd::bitand)
             }
@@ -258,20 +270,21 @@ impl Namespace {
     /// The object gets no right outside `allowed_mode`.
     fn put(&mut self, put: Put, allowed_mode: u16) -> Changed {
         let Put { key, body, owner, attributes, conditions } = put;
-        self.bucket(&key.bucket)?;
+        lookup::bucket(&self.tree, &key.bucket)?;
         let mut access = Access::new(&owner, 0o644);
         access.check()?;
         check_attributes(&attributes)?;
         let size = self.check_body(&key, &body)?;
-        let (bucket, old) = self.check_put(&key, size)?;
+        let (bucket, old) = self.limits().check_put(&key, size)?;
         self.check_conditions(&key, old, &conditions)?;
 
         // New contents must not open a file to other users, or lock out its owner.
-        let replaced = old.filter(|old| self.has_level_6 && !self.inodes[old].is_directory());
-        let kept_access = replaced.map(|old| Access::clone(&self.inodes[&old].access));
-        let kept_ids =
-            replaced.and_then(|old| self.details.get(&old)).map(|old| (old.uid, old.gid));
-        let was_private = self.is_private(old);
+        let replaced = old.filter(|old| {
+            self.context.has(Feature::Inheritance) && !self.tree[*old].is_directory()
+        });
+        let kept_access = replaced.map(|old| Access::clone(&self.tree[old].access));
+        let kept_ids = replaced.and_then(|old| self.tree.owner_ids(old));
+        let was_private = old.is_some_and(|old| self.tree.is_private(old, &self.context));
 
         // Nothing can fail from here on. The old object goes and the new one comes in one entry, so
         // a reader sees one or the other.
@@ -280,25 +293,14 @@ impl Namespace {
         let directory = self.make_way(bucket, &names, &owner);
         self.remove_files(directory, last, Remover::Replacement);
 
-        let now_ms = self.counters.now_ms;
-        access.group.clone_from(&self.inodes[&directory].access.group);
+        access.group.clone_from(&self.tree[directory].access.group);
         let mut access = kept_access.unwrap_or(access);
         access.mode &= allowed_mode;
-        let access = self.intern(access);
-        let inode = Inode::new(self.inodes[&id].layout, access, now_ms);
-        self.put_inode(id, Inode { size, ..inode });
-        // The time of creation replaces the record of the draft's last write.
-        self.arrivals.remove(&id);
-        let details = self.change_details(id);
-        details.created_ms = now_ms;
-        if let Some((uid, gid)) = kept_ids {
-            details.uid = uid;
-            details.gid = gid;
-        }
+        self.tree.make_object(id, size, access, kept_ids, &self.context);
 
-        self.replace_attributes(id, attributes);
+        self.tree.replace_attributes(id, attributes, &self.context);
         if was_private {
-            self.keep_private(id);
+            self.tree.keep_private(id, &self.context);
         }
         self.link_object(directory, last, id, &owner);
         Ok(vec![id, bucket])
@@ -309,10 +311,12 @@ impl Namespace {
     fn remove_files(&mut self, directory: InodeId, segment: &str, remover: Remover) -> InodeId {
         let mut names = escape(segment, "");
         let last = names.pop().expect("every segment has a name");
-        let inner = self.follow(directory, &names).filter(|id| self.inodes[id].is_directory());
+        let inner = lookup::follow(&self.tree, directory, &names)
+            .filter(|id| self.tree[*id].is_directory());
         let plain = is_plain(segment).then_some((directory, segment));
         for entry in plain.into_iter().chain(inner.map(|inner| (inner, last.as_str()))) {
-            if let Some(id) = self.lookup(entry).filter(|id| self.kind(*id) == Kind::File) {
+            if let Some(id) = self.tree.lookup(entry).filter(|id| self.tree.kind(*id) == Kind::File)
+            {
                 self.remove_recorded(entry, id, remover);
             }
         }
@@ -325,7 +329,7 @@ impl Namespace {
         key: &Key,
         conditions: &[Condition],
     ) -> Result<Option<InodeId>, InodeError> {
-        let (way, Some(old)) = self.check_key(key)? else { return Ok(None) };
+        let (way, Some(old)) = lookup::check_key(&self.tree, key)? else { return Ok(None) };
         self.check_conditions(key, Some(old), conditions)?;
         let directory = *way.last().expect("the way begins at the bucket");
         let last = split(&key.name).1;

@@ -12,8 +12,7 @@ use alloc::sync::Arc;
 use alloc::vec;
 use alloc::vec::Vec;
 
-use crate::inode::Kind;
-use crate::{InodeId, Namespace, Path, SNAPSHOTS};
+use crate::{Path, SNAPSHOTS};
 
 /// The beginning of every escaped name.
 pub(super) const MARK: &str = ".s3~";
@@ -82,54 +81,4 @@ pub(super) fn split(key: &str) -> (Vec<String>, &str) {
 pub(crate) fn label(name: &str, is_directory: bool) -> Option<Arc<str>> {
     let of_directory = || (is_directory && name != SNAPSHOTS).then(|| format!("{name}/"));
     unescape(name).or_else(of_directory).map(Into::into)
-}
-
-impl Namespace {
-    /// The inode at the end of these names.
-    pub(super) fn follow(&self, from: InodeId, names: &[String]) -> Option<InodeId> {
-        names.iter().try_fold(from, |directory, name| self.lookup((directory, name)))
-    }
-
-    /// The file or empty directory that has this key.
-    pub(super) fn find_object(&self, bucket: InodeId, key: &str) -> Option<InodeId> {
-        let (names, last) = split(key);
-        let directory = self.follow(bucket, &names)?;
-        let inode = &self.inodes[&directory];
-        if last.is_empty() && directory != bucket && inode.is_directory() && inode.size == 0 {
-            return Some(directory);
-        }
-
-        let is_file = |id: &InodeId| self.kind(*id) == Kind::File;
-        let plain = is_plain(last).then(|| self.lookup((directory, last))).flatten();
-        plain.filter(is_file).or_else(|| self.follow(directory, &escape(last, "")).filter(is_file))
-    }
-
-    /// Whether a key names a [working file](crate::working), or leads through a working folder.
-    pub(super) fn is_working_key(&self, bucket: InodeId, key: &str) -> bool {
-        let (names, last) = split(key);
-        let mut directory = bucket;
-        for name in names.iter().map(String::as_str).chain([last]) {
-            let Some(id) = self.lookup((directory, name)) else { break };
-            if self.is_working(name, id) {
-                return true;
-            }
-            directory = id;
-        }
-        false
-    }
-
-    /// The [arrival](Self::tree_arrival_ms) of the directory that holds a key.
-    pub(super) fn arrival_above(&self, key: &super::Key) -> u64 {
-        self.way_to(key).last().map_or(0, |directory| self.tree_arrival_ms(*directory))
-    }
-
-    /// The inodes on the way to a key, as far as they exist. The bucket is the first.
-    pub(crate) fn way_to(&self, key: &super::Key) -> Vec<InodeId> {
-        let mut way = Vec::from_iter(self.find(&key.bucket));
-        for name in split(&key.name).0 {
-            let Some(next) = way.last().and_then(|last| self.lookup((*last, &name))) else { break };
-            way.push(next);
-        }
-        way
-    }
 }

@@ -7,15 +7,16 @@
 use alloc::boxed::Box;
 use alloc::collections::BinaryHeap;
 use alloc::string::String;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
-use core::ops::Bound::{Excluded, Included, Unbounded};
+use core::ops::Bound::Included;
 
 use super::keys::{AFTER_MARK, MARK, MIN_PIECE_BYTES};
+use super::lookup::{self, is_all_hidden, is_working, summary};
 use super::{MAX_KEY_BYTES, MAX_PAGE, ObjectAnswer, Page};
-use crate::inode::Kind;
-use crate::{InodeId, Namespace, SNAPSHOTS};
+use crate::inode::{InodeError, Kind};
+use crate::tables::{Context, Tree};
+use crate::{InodeId, SNAPSHOTS};
 
 /// The most entries without a key, such as symbolic links, that one answer passes over.
 const MAX_SKIPPED: usize = 10_000;
@@ -36,7 +37,7 @@ struct Stream<'a> {
     /// The part of the key above the entries.
     base: String,
     has_labels: bool,
-    /// The [arrival](Namespace::tree_arrival_ms) of the directory.
+    /// The [arrival](Tree::tree_arrival_ms) of the directory.
     arrival_ms: u64,
     entries: Box<dyn Iterator<Item = (&'a str, InodeId)> + 'a>,
 }
@@ -46,14 +47,14 @@ type Head = (String, Role, InodeId, Option<usize>);
 
 /// The entries of a bucket from one key on.
 struct Merge<'a> {
-    state: &'a Namespace,
+    tree: &'a Tree,
     heap: BinaryHeap<Reverse<Head>>,
     streams: Vec<Stream<'a>>,
 }
 
 impl<'a> Merge<'a> {
-    fn from(state: &'a Namespace, bucket: InodeId, first: &str) -> Self {
-        let mut merge = Self { state, heap: BinaryHeap::new(), streams: Vec::new() };
+    fn from(tree: &'a Tree, bucket: InodeId, first: &str) -> Self {
+        let mut merge = Self { tree, heap: BinaryHeap::new(), streams: Vec::new() };
 
         // A directory whose label is a prefix of `first` sorts before it, and can hold later keys.
         let mut above = Vec::from([(bucket, 0)]);
@@ -65,8 +66,8 @@ impl<'a> Merge<'a> {
             for bytes in pieces.chain([segment_bytes]).filter(|bytes| *bytes < rest.len()) {
                 let Some(label) = rest.get(..bytes) else { continue };
                 let found =
-                    state.labels_from(directory, label).take_while(|found| found.0 == label);
-                let found = found.filter(|(_, id)| state.inodes[id].is_directory());
+                    labels_from(tree, directory, label).take_while(|found| found.0 == label);
+                let found = found.filter(|(_, id)| tree[*id].is_directory());
                 above.extend(found.map(|(_, id)| (id, base_bytes + bytes)));
             }
         }
@@ -75,23 +76,20 @@ impl<'a> Merge<'a> {
 
     /// Adds the entries of a directory, from the name or label `first` on.
     fn open(&mut self, directory: InodeId, base: &str, first: &str) {
-        let state = self.state;
-        let at = |name: &str| (directory, Arc::from(name));
-        let before_mark = (Included(at(first.min(MARK))), Excluded(at(MARK)));
-        let after_mark = (Included(at(first.max(AFTER_MARK))), Unbounded);
-        let names = state.entries.range(before_mark).chain(state.entries.range(after_mark));
-        let names = names
-            .map_while(move |((parent, name), id)| (*parent == directory).then_some((&**name, *id)))
-            .filter(|(name, id)| *name != SNAPSHOTS && !state.is_working(name, *id));
+        let tree = self.tree;
+        let from = |first| tree.children_from(directory, Included(first));
+        let before_mark = from(first.min(MARK)).take_while(|(name, _)| *name < MARK);
+        let names = before_mark.chain(from(first.max(AFTER_MARK)));
+        let names = names.filter(|(name, id)| *name != SNAPSHOTS && !is_working(tree, name, *id));
 
-        let arrival_ms = state.tree_arrival_ms(directory);
+        let arrival_ms = tree.tree_arrival_ms(directory);
         self.add(Stream {
             base: base.into(),
             has_labels: false,
             arrival_ms,
             entries: Box::new(names),
         });
-        let labels = Box::new(state.labels_from(directory, first));
+        let labels = Box::new(labels_from(tree, directory, first));
         self.add(Stream { base: base.into(), has_labels: true, arrival_ms, entries: labels });
     }
 
@@ -103,10 +101,10 @@ impl<'a> Merge<'a> {
     fn advance(&mut self, index: usize) {
         let stream = &mut self.streams[index];
         let Some((text, id)) = stream.entries.next() else { return };
-        let role = match (self.state.kind(id), stream.has_labels) {
+        let role = match (self.tree.kind(id), stream.has_labels) {
             (Kind::File, false) => Role::PlainFile,
             (Kind::File, true) => Role::OtherObject,
-            (Kind::Directory, true) if !self.state.is_hidden(id) => Role::Directory,
+            (Kind::Directory, true) if !self.tree.is_hidden(id) => Role::Directory,
             _ => Role::Skipped,
         };
         self.heap.push(Reverse(([&stream.base, text].concat(), role, id, Some(index))));
@@ -116,7 +114,7 @@ impl<'a> Merge<'a> {
     fn pop(&mut self) -> Option<(String, Role, InodeId, u64)> {
         let Reverse((key, role, id, stream)) = self.heap.pop()?;
         let Some(index) = stream else {
-            return Some((key, role, id, self.state.tree_arrival_ms(id)));
+            return Some((key, role, id, self.tree.tree_arrival_ms(id)));
         };
         self.advance(index);
         Some((key, role, id, self.streams[index].arrival_ms))
@@ -125,7 +123,7 @@ impl<'a> Merge<'a> {
     /// Adds the contents of a directory that was popped.
     fn descend(&mut self, key: String, directory: InodeId) {
         // An empty directory is an object. S3 clients can then see it, and delete it.
-        if self.state.inodes[&directory].size == 0 && key.ends_with('/') {
+        if self.tree[directory].size == 0 && key.ends_with('/') {
             self.heap.push(Reverse((key, Role::OtherObject, directory, None)));
         } else {
             self.open(directory, &key, "");
@@ -146,58 +144,61 @@ impl Page {
     }
 }
 
-impl Namespace {
-    fn labels_from<'a>(
-        &'a self,
-        directory: InodeId,
-        first: &str,
-    ) -> impl Iterator<Item = (&'a str, InodeId)> + use<'a> {
-        let labels = self.labels.range((directory, Arc::from(first), InodeId(0))..);
-        labels
-            .map_while(move |(parent, label, id)| (*parent == directory).then_some((&**label, *id)))
-            .filter(|(label, id)| !self.is_working(label.trim_end_matches('/'), *id))
-    }
+/// The labels of a directory from `first` on, without those of working files.
+fn labels_from<'a>(
+    tree: &'a Tree,
+    directory: InodeId,
+    first: &str,
+) -> impl Iterator<Item = (&'a str, InodeId)> + use<'a> {
+    tree.labels_from(directory, first)
+        .filter(|(label, id)| !is_working(tree, label.trim_end_matches('/'), *id))
+}
 
-    pub(super) fn list(&self, bucket: InodeId, page: &Page, with_tags: bool) -> ObjectAnswer {
-        let mut merge = Merge::from(self, bucket, page.after.as_str().max(&page.prefix));
-        let mut entries: Vec<(String, _)> = Vec::new();
-        let mut skipped = 0;
-        while let Some((key, role, id, arrival_ms)) =
-            merge.pop().filter(|(key, ..)| key.starts_with(&page.prefix))
-        {
-            let last = entries.last().map_or(&page.after, |(last, _)| last).as_str();
-            let entry = match (page.common_prefix(&key), role) {
-                (Some(common), _) if !self.is_all_hidden(id) => {
-                    // All keys with this prefix are passed in one step. A directory has not been
-                    // opened yet, so nothing of it is left in the merge.
-                    let beyond = [common, "\u{10ffff}"].concat();
-                    let is_whole_directory = role == Role::Directory && common == key;
-                    if beyond > key && !is_whole_directory {
-                        merge = Merge::from(self, bucket, &beyond);
-                    }
-                    (common > last).then(|| (common.into(), None))
+pub(crate) fn list(
+    tree: &Tree,
+    page: &Page,
+    with_tags: bool,
+    context: &Context,
+) -> Result<ObjectAnswer, InodeError> {
+    let bucket = lookup::bucket(tree, &page.bucket)?;
+    let mut merge = Merge::from(tree, bucket, page.after.as_str().max(&page.prefix));
+    let mut entries: Vec<(String, _)> = Vec::new();
+    let mut skipped = 0;
+    while let Some((key, role, id, arrival_ms)) =
+        merge.pop().filter(|(key, ..)| key.starts_with(&page.prefix))
+    {
+        let last = entries.last().map_or(&page.after, |(last, _)| last).as_str();
+        let entry = match (page.common_prefix(&key), role) {
+            (Some(common), _) if !is_all_hidden(tree, id) => {
+                // All keys with this prefix are passed in one step. A directory has not been
+                // opened yet, so nothing of it is left in the merge.
+                let beyond = [common, "\u{10ffff}"].concat();
+                let is_whole_directory = role == Role::Directory && common == key;
+                if beyond > key && !is_whole_directory {
+                    merge = Merge::from(tree, bucket, &beyond);
                 }
-                (None, Role::Directory) => {
-                    merge.descend(key, id);
-                    continue;
-                }
-                (None, Role::PlainFile | Role::OtherObject) if key.len() <= MAX_KEY_BYTES => {
-                    (*key > *last).then(|| (key, Some(self.summary(id, arrival_ms, with_tags))))
-                }
-                (None, _) if skipped >= MAX_SKIPPED && role == Role::Skipped => {
-                    return ObjectAnswer::List(entries, Some(key));
-                }
-                _ => {
-                    skipped += 1;
-                    continue;
-                }
-            };
-            if entry.is_some() && entries.len() == page.limit() {
-                let last = entries.last().map(|(last, _)| last.clone());
-                return ObjectAnswer::List(entries, last);
+                (common > last).then(|| (common.into(), None))
             }
-            entries.extend(entry);
+            (None, Role::Directory) => {
+                merge.descend(key, id);
+                continue;
+            }
+            (None, Role::PlainFile | Role::OtherObject) if key.len() <= MAX_KEY_BYTES => (*key
+                > *last)
+                .then(|| (key, Some(summary(tree, id, arrival_ms, with_tags, context)))),
+            (None, _) if skipped >= MAX_SKIPPED && role == Role::Skipped => {
+                return Ok(ObjectAnswer::List(entries, Some(key)));
+            }
+            _ => {
+                skipped += 1;
+                continue;
+            }
+        };
+        if entry.is_some() && entries.len() == page.limit() {
+            let last = entries.last().map(|(last, _)| last.clone());
+            return Ok(ObjectAnswer::List(entries, last));
         }
-        ObjectAnswer::List(entries, None)
+        entries.extend(entry);
     }
+    Ok(ObjectAnswer::List(entries, None))
 }

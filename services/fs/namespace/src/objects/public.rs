@@ -12,8 +12,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{ACL, Attributes};
+use crate::Path;
 use crate::working::is_reserved_key;
-use crate::{InodeId, Namespace, Path, SNAPSHOTS};
 
 /// The attribute that holds a [`BucketPolicy`].
 pub const POLICY: &str = "s3.policy";
@@ -189,31 +189,5 @@ fn actions_of(acl: Acl) -> &'static [Action] {
         Acl::Private => &[],
         Acl::Public => &[List, Locate],
         Acl::Writable => &[List, Locate, Put, Delete, Abort, Publish],
-    }
-}
-
-impl Namespace {
-    /// Brings the set `published` in line with the value of an inode's attribute [`ACL`].
-    pub(crate) fn follow_acl(&mut self, id: InodeId, value: Option<&Bytes>) {
-        if value.is_some_and(|value| is_granting(value)) {
-            self.published.insert(id);
-        } else if self.published.contains(&id) {
-            self.published.remove(&id);
-        }
-    }
-
-    /// The paths of the files that have a public ACL of their own. Examines only the newest `max`
-    /// inodes with such an ACL, and also returns the number of the others.
-    #[must_use]
-    pub fn published_files(&self, max: usize) -> (Vec<Path>, usize) {
-        let newest = self.published.iter().rev().take(max);
-        let files = newest.filter(|id| !self.inodes[*id].is_directory());
-        // No key leads into the trash or into a read-only snapshot.
-        let paths = files.flat_map(|id| {
-            self.paths_of(*id).into_iter().filter(|path| {
-                self.find(path) == Some(*id) && path.names().all(|name| name != SNAPSHOTS)
-            })
-        });
-        (paths.collect(), self.published.len().saturating_sub(max))
     }
 }

@@ -87,6 +87,7 @@ impl Master {
 
     /// Compares the twin with the master, and restores it anew.
     fn restore_twin(&mut self) {
+        self.state.assert_invariants();
         let pieces = checkpoint(&self.state);
         assert!(checkpoint(&self.twin) == pieces, "the twin has diverged");
         self.twin = self.state.restore(pieces.into_iter()).unwrap();

@@ -200,6 +200,7 @@ impl Run {
 
 /// Lists all inodes, and checks their link counts, sizes and chunks.
 fn check(master: &Master) -> Inodes {
+    master.state.assert_invariants();
     let trashed = master.trash().into_iter().map(|deleted| (deleted.status.id, 0));
     let mut stack: Vec<_> = trashed.chain([(ROOT, 0)]).collect();
     stack.extend(master.state.find(&path("/.snapshot")).map(|id| (id, 1)));

@@ -6,12 +6,10 @@
 //! number of handles before its first command. A chunk that no file has is known to be deleted only
 //! if its handle was issued. Any other is *unaccounted*, and is kept.
 
-use alloc::vec::Vec;
-
-use crate::chunks::{Chunk, Handle, Stamp, Version};
+use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use crate::Namespace;
+use crate::chunks::{Handle, Stamp, Version};
 
 /// The longest skip. Two histories that issue a million numbers each overlap once in 500,000 cases.
 const MAX_SKIP: u64 = 1 << 40;
@@ -30,51 +28,50 @@ pub(crate) struct HandleRange {
     last: Option<Handle>,
 }
 
-impl Namespace {
-    /// Whether the log has shown that every member follows the rules of feature level 7.
-    pub(crate) fn has_level_7(&self) -> bool {
-        !self.handles.is_empty()
-    }
+/// The issued handles, by the first of each range. Empty below feature level 7.
+#[derive(Clone, Default)]
+pub(crate) struct Handles(OrdMap<Handle, HandleRange>);
 
+impl Handles {
     /// Whether a replica with this handle comes from a history that the master does not have.
-    #[must_use]
-    pub fn is_unaccounted(&self, handle: Handle) -> bool {
-        self.handles.get_prev(&handle).is_some_and(|(_, range)| Some(handle) > range.last)
+    pub(crate) fn is_unaccounted(&self, handle: Handle) -> bool {
+        self.0.get_prev(&handle).is_some_and(|(_, range)| Some(handle) > range.last)
     }
 
-    /// The answer to [`Query::Locate`](crate::Query::Locate) for one handle.
-    pub(crate) fn account_for(&self, handle: Handle) -> Option<Chunk> {
-        // Storage nodes of earlier releases see a chunk that no holder serves, so they keep it too.
-        let unaccounted = || Chunk { handle, stamp: UNACCOUNTED, length: 1, holders: Vec::new() };
-        self.chunk(handle).or_else(|| self.is_unaccounted(handle).then(unaccounted))
-    }
-
-    pub(crate) fn skip_handles(&mut self, random: u64) {
-        let last = self.counters.last;
-        match self.handles.get_max().copied() {
+    /// Begins a new range after the counter's number `last`.
+    pub(super) fn skip(&mut self, random: u64, last: u64) {
+        match self.0.get_max().copied() {
             None => {
-                self.handles.insert(Handle(0), HandleRange { offset: 0, last: Some(Handle(last)) });
+                self.0.insert(Handle(0), HandleRange { offset: 0, last: Some(Handle(last)) });
             }
             // A start that issues no handle leaves no row.
-            Some((first, HandleRange { last: None, .. })) => drop(self.handles.remove(&first)),
+            Some((first, HandleRange { last: None, .. })) => drop(self.0.remove(&first)),
             Some(_) => {}
         }
 
-        let (_, before) = self.handles.get_max().expect("the first range stays");
+        let (_, before) = self.0.get_max().expect("the first range stays");
         let offset = (before.offset + random % MAX_SKIP).min(MAX_OFFSET);
-        self.handles.insert(Handle(last + 1 + offset), HandleRange { offset, last: None });
+        self.0.insert(Handle(last + 1 + offset), HandleRange { offset, last: None });
     }
 
-    pub(crate) fn next_handle(&mut self) -> Handle {
-        let number = self.next_number();
-        let Some(&(first, range)) = self.handles.get_max() else { return Handle(number) };
+    /// The handle for a new number of the counter.
+    pub(super) fn issue(&mut self, number: u64) -> Handle {
+        let Some(&(first, range)) = self.0.get_max() else { return Handle(number) };
         let handle = Handle(number + range.offset);
-        self.handles[&first].last = Some(handle);
+        self.0[&first].last = Some(handle);
         handle
     }
 
     /// The counter's number of a handle. Versions and placement do not depend on the skips.
-    pub(crate) fn number_of(&self, handle: Handle) -> u64 {
-        handle.0 - self.handles.get_prev(&handle).map_or(0, |(_, range)| range.offset)
+    pub(super) fn number_of(&self, handle: Handle) -> u64 {
+        handle.0 - self.0.get_prev(&handle).map_or(0, |(_, range)| range.offset)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Handle, &HandleRange)> {
+        self.0.iter()
+    }
+
+    pub(super) fn restore(&mut self, first: Handle, range: HandleRange) {
+        self.0.insert(first, range);
     }
 }

@@ -1,0 +1,38 @@
+//! The tree alone, with its invariants checked after each step.
+
+use bytes::Bytes;
+
+use super::*;
+use crate::objects::ACL;
+use crate::quotas::{Amount, QUOTA};
+
+#[test]
+fn quotas_and_indexes_follow_links_copies_and_removals() {
+    let (mut tree, mut context) = (Tree::default(), Context::default());
+    context.enable(Feature::Quotas);
+    let path = "/a/b/file".parse().unwrap();
+    let entry = tree.make_parents(&path, "ann", &mut context).unwrap();
+    let file = tree.add(entry, Some(Layout::default()), Access::new("ann", 0o644), &mut context);
+    let top = tree.lookup((ROOT, "a")).unwrap();
+    let limit = Amount { bytes: 100, files: 10 }.encode();
+    tree.set_attribute(top, QUOTA.into(), Some(limit), None, &context).unwrap();
+    tree.set_attribute(file, ACL.into(), Some(Bytes::from("private")), None, &context).unwrap();
+
+    // A file counts once for each name.
+    tree.link((top, "twin"), file, &context);
+    tree.count_link(file, &context);
+    tree.set_length(file, 7, &context);
+    assert_eq!(tree.quota(top).unwrap().used, Amount { bytes: 14, files: 3 });
+    tree.assert_invariants(&context);
+
+    // The two names of the file become two names of one copy.
+    assert_eq!(tree.copy(top, (ROOT, "copy"), false, &mut context).len(), 3);
+    tree.assert_invariants(&context);
+
+    assert!(!tree.remove_name((top, "twin"), file, &context));
+    assert!(!tree.has_private_file(top) && tree.has_private_file(entry.0));
+    assert!(tree.remove_name(entry, file, &context));
+    tree.remove(file);
+    assert_eq!(tree.quota(top).unwrap().used, Amount { bytes: 0, files: 1 });
+    tree.assert_invariants(&context);
+}
