@@ -12,6 +12,7 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use serde_json::{Value, json};
 use synod_engine::NodeId;
+use synod_http::status::Member;
 use synod_http::{Caller, RequestContext};
 use synod_net::http::{Client, Request, Timeouts};
 use synod_rights::{CLUSTER, Kind, Names};
@@ -86,10 +87,10 @@ async fn ports(
     let ports = async {
         let address = context.server().http_addresses().remove(&NodeId(id))?;
         let page = fetch(&client, &caller, &address, "/members").await.ok()?;
-        let members: Vec<Value> = serde_json::from_slice(&page).ok()?;
-        members.iter().find(|member| member["node"] == id)?.get("ports").cloned()
+        let members: Vec<Member> = serde_json::from_slice(&page).ok()?;
+        Some(members.into_iter().find(|member| member.node == id)?.ports)
     };
-    json_response(&ports.await.unwrap_or_else(|| json!([])))
+    json_response(&json!(ports.await.unwrap_or_default()))
 }
 
 async fn fetch(

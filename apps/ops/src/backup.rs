@@ -252,7 +252,7 @@ fn candidates<'a>(survey: &'a Survey, plan: Plan<'_>) -> Result<Vec<&'a Node>> {
     }
     let services = survey.services();
     nodes.retain(|node| node.status.services.len() == services.len());
-    nodes.sort_by_key(|node| (node.status.reason.is_some(), node.status.role == "leader"));
+    nodes.sort_by_key(|node| (node.status.reason.is_some(), node.status.log.role == "leader"));
     if nodes.is_empty() {
         let services = Vec::from_iter(services).join(", ");
         return Err(not_taken(&format!("no available node hosts all of {services}")));

@@ -202,13 +202,15 @@ async fn finish(target: &Target, survey: &Survey, service: &str) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use synod_http::status::ServiceStatus;
+
     use super::*;
-    use crate::survey::{Node, Service};
+    use crate::survey::Node;
 
     #[test]
     fn a_node_that_has_missed_the_end_of_the_restore_permits_no_overwriting() {
         let mut node = Node::default();
-        node.status.services.insert("fs".into(), Service::default());
+        node.status.services.insert("fs".into(), ServiceStatus::default());
         node.status.unrestored.push("fs".into());
         let mut survey = Survey::default();
         survey.nodes.resize(3, node);

@@ -3,90 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
-use serde::Deserialize;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::target::Target;
+use synod_http::status::{Member, Status};
 use synod_net::Outcome;
 use synod_net::http::StatusCode;
 
 use crate::http::{get, get_json, json_of, of_any_cluster};
 
-/// The status of a node.
-#[derive(Clone, Default, Deserialize)]
-pub(crate) struct Status {
-    pub(crate) cluster: String,
-    pub(crate) founding: Option<String>,
-    pub(crate) node: u64,
-    pub(crate) incarnation: String,
-    pub(crate) role: String,
-    pub(crate) term: u64,
-    pub(crate) commit: u64,
-    /// The reason why the node is not ready.
-    pub(crate) reason: Option<String>,
-    pub(crate) disk: String,
-    pub(crate) peers: Vec<Peer>,
-    pub(crate) version: String,
-    #[serde(default)]
-    pub(crate) pid: u32,
-    #[serde(default)]
-    pub(crate) services: BTreeMap<String, Service>,
-    pub(crate) tls: Option<Tls>,
-    /// Services whose data a restore has not written back yet.
-    #[serde(default)]
-    pub(crate) unrestored: Vec<String>,
-    /// The [id](crate::restore::backup_id) of the backup from which the node's directory was created.
-    pub(crate) restored_from: Option<String>,
+/// Whether the node belongs to another founding than the file of `target` names.
+fn is_of_other_founding(status: &Status, target: &Target) -> bool {
+    let named = target.cluster.as_ref().and_then(|file| file.founding);
+    named.zip(status.founding.as_ref()).is_some_and(|(named, own)| named.to_string() != *own)
 }
 
-impl Status {
-    /// Whether the node belongs to another founding than the file of `target` names.
-    fn is_of_other_founding(&self, target: &Target) -> bool {
-        let named = target.cluster.as_ref().and_then(|file| file.founding);
-        named.zip(self.founding.as_ref()).is_some_and(|(named, own)| named.to_string() != *own)
-    }
-
-    fn is_same_process(&self, other: &Self) -> bool {
-        (self.node, &self.incarnation, self.pid) == (other.node, &other.incarnation, other.pid)
-    }
-}
-
-/// The status of a node's certificates.
-#[derive(Clone, Default, Deserialize)]
-pub(crate) struct Tls {
-    pub(crate) mode: String,
-    pub(crate) revoked: u64,
-    #[serde(default)]
-    pub(crate) problems: Vec<synod_lifecycle::Problem>,
-}
-
-/// The status of one service on a node.
-#[derive(Clone, Default, Deserialize)]
-pub(crate) struct Service {
-    pub(crate) leader: Option<u64>,
-    #[serde(default)]
-    pub(crate) term: u64,
-    pub(crate) commit: u64,
-    pub(crate) applied: u64,
-    pub(crate) ready: bool,
-}
-
-/// The status of a node's link to a peer.
-#[derive(Clone, Deserialize)]
-pub(crate) struct Peer {
-    pub(crate) node: u64,
-    pub(crate) connected: bool,
-    #[serde(default)]
-    pub(crate) doubled: bool,
-}
-
-/// A member, as `/members` has it.
-#[derive(Clone, Default, Deserialize)]
-pub(crate) struct Member {
-    pub(crate) node: u64,
-    pub(crate) seat: String,
-    pub(crate) client: Option<String>,
-    pub(crate) http: Option<String>,
-    pub(crate) incarnation: Option<String>,
+fn is_same_process(one: &Status, other: &Status) -> bool {
+    (one.node, &one.incarnation, one.pid) == (other.node, &other.incarnation, other.pid)
 }
 
 /// A node that has answered.
@@ -118,7 +50,7 @@ impl Survey {
     /// founding are left out here, because routes such as `/backup` serve callers of any founding.
     pub(crate) async fn of(target: &Target) -> Result<Self> {
         let mut survey = Self::with_other_foundings(target).await?;
-        survey.nodes.retain(|node| !node.status.is_of_other_founding(target));
+        survey.nodes.retain(|node| !is_of_other_founding(&node.status, target));
         Ok(survey)
     }
 
@@ -126,7 +58,8 @@ impl Survey {
     pub(crate) async fn with_other_foundings(target: &Target) -> Result<Self> {
         let mut survey = Self::default();
         survey.ask(target, target.http_addresses()?).await;
-        let newest = survey.nodes.iter().max_by_key(|node| (node.status.term, node.status.commit));
+        let newest =
+            survey.nodes.iter().max_by_key(|node| (node.status.log.term, node.status.log.commit));
         let Some(newest) = newest else {
             if let Some(refusal) = survey.refusal {
                 return Err(Failure::new(Exit::NotDone, format!("{refusal}; nothing was changed")));
@@ -135,7 +68,7 @@ impl Survey {
                 survey.silent.iter().map(|(at, why)| format!("{at}: {why}")).collect();
             return Err(Failure::unreachable(format!("no node answers: {}", whys.join("; "))));
         };
-        if survey.nodes.iter().all(|node| node.status.is_of_other_founding(target)) {
+        if survey.nodes.iter().all(|node| is_of_other_founding(&node.status, target)) {
             let found = newest.status.founding.as_deref().unwrap_or_default().escape_debug();
             let what = format!(
                 "{} belongs to founding {found}, and no node of the founding in cluster.toml \
@@ -185,7 +118,7 @@ impl Survey {
                 }
                 // A node has several addresses.
                 Ok(status)
-                    if self.nodes.iter().any(|known| known.status.is_same_process(&status)) => {}
+                    if self.nodes.iter().any(|known| is_same_process(&known.status, &status)) => {}
                 Ok(status) => self.nodes.push(Node { address, status }),
                 Err(why) => {
                     if is_refused {

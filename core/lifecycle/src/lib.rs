@@ -18,4 +18,4 @@ mod report;
 
 pub use admin::{AdminReply, AdminRequest, NodeHealth, ServiceHealth};
 pub use cluster::{ClusterCommand, ClusterState, FeatureLevel};
-pub use report::{Departure, DiskUsage, Gauge, Health, MAX_AFFECTED, Problem, Severity};
+pub use report::{Departure, DiskUsage, Gauge, Health, MAX_AFFECTED, Placement, Problem, Severity};

@@ -20,6 +20,14 @@ pub struct Health {
     pub gauges: Vec<Gauge>,
 }
 
+/// The report of a node that finds its cluster by itself, without `synod members add`.
+#[derive(Serialize, Deserialize)]
+pub struct Placement {
+    pub node: u64,
+    /// The reason why the node is no member yet.
+    pub waits: Option<Problem>,
+}
+
 /// Something that an operator should know about.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -5,12 +5,21 @@ use std::io::{self, BufRead, BufReader, Seek, SeekFrom};
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 
-use serde_json::Value;
+use serde::Deserialize;
 
+use crate::event::Event;
 use crate::processes::Program;
 
 /// The file that receives the events, one JSON object per line.
 const LOG_FILE: &str = "up.log";
+
+/// A line that `synod up --json` prints.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Line {
+    Event(Event),
+    Failure { error: String },
+}
 
 /// A `synod up` in the background, and its event stream.
 #[derive(Debug)]
@@ -55,14 +64,16 @@ impl Background {
         self.process.try_wait()
     }
 
-    /// The next event, if one has been written.
-    pub fn next_event(&mut self) -> Option<Value> {
+    /// The next event, if one has been written. `Err` has the failure with which the process ends.
+    pub fn next_event(&mut self) -> Option<Result<Event, String>> {
         while self.events.read_until(b'\n', &mut self.line).is_ok() && self.line.ends_with(b"\n") {
-            let event = serde_json::from_slice(&self.line);
+            let line = serde_json::from_slice(&self.line);
             self.line.clear();
-            // Lines that are not JSON can be skipped: the same information comes as an event.
-            if let Ok(event) = event {
-                return Some(event);
+            match line {
+                Ok(Line::Event(event)) => return Some(Ok(event)),
+                Ok(Line::Failure { error }) => return Some(Err(error)),
+                // Other lines can be skipped: the same information comes as an event.
+                Err(_) => {}
             }
         }
         None

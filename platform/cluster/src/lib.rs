@@ -35,6 +35,7 @@ pub mod directory;
 pub mod discovery;
 pub mod distance;
 mod error;
+pub mod event;
 pub mod founding;
 pub mod gate;
 pub mod layout;

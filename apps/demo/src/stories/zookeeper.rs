@@ -4,7 +4,7 @@ mod contender;
 
 use synod_cli::exit::Result;
 use synod_trace::Moment;
-use synod_zookeeper_client::servers_in;
+use synod_zookeeper_client::Status;
 
 use super::{ForReal, Story};
 use crate::cluster::{Cluster, Plan};
@@ -32,7 +32,9 @@ fn play(demo: &Demo) -> Result<()> {
     demo.run("zookeeper create /lock --timeout 30s")?;
     let servers = demo.wait_for("the servers' addresses", || {
         let status = demo.try_run("zookeeper status --json")?.json_lines();
-        Ok(status.first().map(servers_in).filter(|servers| !servers.is_empty()))
+        let status =
+            status.into_iter().find_map(|line| serde_json::from_value::<Status>(line).ok());
+        Ok(status.map(|status| status.addresses()).filter(|servers| !servers.is_empty()))
     })?;
     let contend = |id, name: &str, timeout_s: u32| {
         let process = demo.serve_child(id, &format!("{name} {timeout_s} {}", servers.join(",")))?;

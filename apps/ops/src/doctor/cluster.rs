@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use synod_cli::hosting::joined_folder;
 use synod_cli::program::shell_quote;
 use synod_engine::NodeId;
+use synod_http::status::{Member, Peer, Status};
 use synod_lifecycle::{Problem, Severity};
 use synod_runtime::Founding;
 
@@ -12,7 +13,7 @@ use super::ensemble::{ADMIT, CONNECT, NO_MAJORITY, START};
 use super::report::{NO_LEADER, NODE_CUT_OFF, NODE_DOWN};
 use super::{Examined, majority};
 use crate::finding::{self, Finding};
-use crate::survey::{Member, Node, Peer, Status, Survey};
+use crate::survey::{Node, Survey};
 
 /// Every member responds, has the admitted incarnation, and hosts every service.
 pub(super) fn members(examined: &Examined) -> Vec<Finding> {
@@ -166,7 +167,7 @@ pub(super) fn leaders(examined: &Examined) -> Vec<Finding> {
         return Vec::new();
     }
     let is_led = |name: &&str| {
-        let leader = |status: &Status| status.services.get(*name)?.leader;
+        let leader = |status: &Status| status.services.get(*name)?.log.leader;
         statuses(survey).any(|status| leader(status).is_some())
     };
     let advice = &no_majority(examined);
@@ -195,7 +196,7 @@ fn no_majority(Examined { survey, local, ensemble, without_volume, .. }: &Examin
 pub(super) fn links(Examined { survey, ensemble, .. }: &Examined) -> Vec<Finding> {
     let (mut apart, mut doubled) = (BTreeSet::new(), BTreeSet::new());
     for status in statuses(survey) {
-        for &Peer { node, connected, doubled: is_doubled } in &status.peers {
+        for &Peer { node, connected, doubled: is_doubled, .. } in &status.peers {
             if !connected && survey.node(node).is_some() {
                 apart.insert((node.min(status.node), node.max(status.node)));
             }
@@ -230,10 +231,11 @@ pub(super) fn lag(Examined { survey, healths, .. }: &Examined) -> Vec<Finding> {
         let mut services =
             status.services.iter().filter(|(name, _)| !status.unrestored.contains(name));
         let (name, service) =
-            services.find(|(_, service)| !service.ready && service.leader.is_some())?;
+            services.find(|(_, service)| !service.ready && service.log.leader.is_some())?;
         let reason = status.reason.as_ref().filter(|_| status.disk != "low")?;
-        let commits = statuses(survey).filter_map(|other| Some(other.services.get(name)?.commit));
-        let behind = commits.max()?.saturating_sub(service.applied);
+        let commits =
+            statuses(survey).filter_map(|other| Some(other.services.get(name)?.log.commit));
+        let behind = commits.max()?.saturating_sub(service.log.applied);
         let what = format!("node {} lacks {behind} entries of {name}: {reason}", status.node);
         let advice =
             "check again soon; if the lag remains, look at the node's disk, network and log";

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
 use synod_cli::target::Target;
+use synod_http::status::{ServiceStatus, Status};
 
 use super::Examined;
 use super::report::ELECTION;
 use crate::finding::Finding;
 use crate::http::get_json;
-use crate::survey::{Service, Status, Survey};
+use crate::survey::Survey;
 
 /// Asks the nodes again, and returns the services whose leadership has changed since `survey`.
 pub(super) async fn since(target: &Target, survey: &Survey) -> BTreeSet<String> {
@@ -31,7 +32,7 @@ pub(super) async fn since(target: &Target, survey: &Survey) -> BTreeSet<String> 
 /// The services whose leadership differs between two statuses of one node.
 pub(super) fn between(before: &Status, after: &Status) -> BTreeSet<String> {
     // A leader may have been elected again. Terms without a leader do not count.
-    let leadership = |service: &Service| service.leader.map(|leader| (leader, service.term));
+    let leadership = |ServiceStatus { log, .. }: &ServiceStatus| Some((log.leader?, log.term));
     let changed = before.services.iter().filter(|(name, service)| {
         after.services.get(name.as_str()).and_then(leadership) != leadership(service)
     });

@@ -2,9 +2,8 @@
 //! advice does not apply to them, and one that is in no cluster yet knows why it waits.
 
 use futures_util::future::join_all;
-use serde::Deserialize;
 use synod_cli::target::Target;
-use synod_lifecycle::Problem;
+use synod_lifecycle::{Placement, Problem};
 
 use super::report::NODE_DOWN;
 use crate::finding::Finding;
@@ -22,14 +21,6 @@ pub(super) const CONNECT: &str =
 pub(super) const NO_MAJORITY: &str = "start the voters that have their data. If those are lost for good: \
     stop all servers, run `synod recover dataDir/synod --accept-data-loss` on one with data, remove \
     dataDir/synod on the others, and start all, that one first";
-
-/// A server's answer at `/zookeeper/placement`.
-#[derive(Deserialize)]
-pub(super) struct Placement {
-    node: u64,
-    /// The reason why the server is no member yet.
-    waits: Option<Problem>,
-}
 
 /// The answers of the servers that run from `zoo.cfg`. Empty in any other cluster.
 #[derive(Default)]

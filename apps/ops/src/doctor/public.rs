@@ -49,7 +49,7 @@ pub(super) async fn show(target: &Target, survey: &Survey, as_json: bool) {
     let mut nodes = survey.nodes.iter();
     // Other checks report a file system that does not serve.
     let Some(node) = nodes.find(|node| {
-        node.status.services.get("fs").is_some_and(|fs| fs.ready && fs.leader.is_some())
+        node.status.services.get("fs").is_some_and(|fs| fs.ready && fs.log.leader.is_some())
     }) else {
         return;
     };

@@ -1,9 +1,9 @@
 //! Each test injects a fault into a healthy cluster. Exactly one check must report it.
 
+use synod_http::status::{Log, Member, Peer, ServiceStatus, Status, TlsStatus};
 use synod_lifecycle::Problem;
 
 use super::*;
-use crate::survey::{Member, Peer, Service, Status, Tls};
 
 fn metrics(slow_syncs: u64, free_bytes: u64) -> String {
     let quick = 1_000 - slow_syncs;
@@ -13,12 +13,17 @@ fn metrics(slow_syncs: u64, free_bytes: u64) -> String {
     )
 }
 
+fn service(ready: bool, commit: u64, applied: u64) -> ServiceStatus {
+    let log = Log { leader: Some(1), term: 1, commit, applied, ..Log::default() };
+    ServiceStatus { log, ready, ..ServiceStatus::default() }
+}
+
 fn healthy() -> Examined {
     let mut examined = Examined::default();
     for node in 1..=3 {
-        let peer = |node| Peer { node, connected: true, doubled: false };
+        let peer = |node| Peer { node, connected: true, ..Peer::default() };
         let peers = (1..=3).filter(|other| *other != node).map(peer).collect();
-        let service = Service { leader: Some(1), term: 1, commit: 900, applied: 890, ready: true };
+        let service = service(true, 900, 890);
         let services = [("kv".to_owned(), service.clone()), ("queue".to_owned(), service)].into();
         let status = Status { node, peers, services, ..Status::default() };
         examined.survey.nodes.push(Node { status, ..Node::default() });
@@ -56,7 +61,8 @@ fn stop_third(examined: &mut Examined) {
 fn an_election_during_the_examination_is_reported() {
     fn elect(examined: &mut Examined, leader: Option<u64>, term: u64) {
         let mut after = third(examined).clone();
-        after.services.insert("queue".into(), Service { leader, term, ..Service::default() });
+        let log = Log { leader, term, ..Log::default() };
+        after.services.insert("queue".into(), ServiceStatus { log, ..ServiceStatus::default() });
         examined.elections = elections::between(third(examined), &after);
     }
 
@@ -96,8 +102,7 @@ fn faults_of_a_cluster_are_found() {
     );
     let lags = |examined: &mut Examined| {
         third(examined).reason = Some("catching up".into());
-        let service = Service { leader: Some(1), term: 1, commit: 200, applied: 100, ready: false };
-        third(examined).services.insert("kv".into(), service);
+        third(examined).services.insert("kv".into(), service(false, 200, 100));
     };
     assert_eq!(found(lags), ["Problem lag: node 3 lacks 800 entries of kv: catching up"]);
     assert!(
@@ -119,8 +124,8 @@ fn a_node_that_is_down_is_a_problem_unless_it_announced_a_restart() {
 
 #[test]
 fn faults_of_certificates_are_found() {
-    fn secure(examined: &mut Examined) -> &mut Tls {
-        let tls = Tls { mode: "require".into(), revoked: 2, problems: Vec::new() };
+    fn secure(examined: &mut Examined) -> &mut TlsStatus {
+        let tls = TlsStatus { mode: "require".into(), revoked: 2, ..TlsStatus::default() };
         examined.survey.nodes.iter_mut().for_each(|node| node.status.tls = Some(tls.clone()));
         third(examined).tls.as_mut().unwrap()
     }

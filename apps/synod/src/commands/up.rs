@@ -8,14 +8,14 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use serde_json::json;
 use synod_cli::access::AccessArgs;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
-use synod_cli::output::{make_nonblocking, print_json};
+use synod_cli::output::make_nonblocking;
 use synod_cli::{LogFormat, note, outln};
 use synod_cluster::config::{AUTH, Cluster, Profile, Setting};
 use synod_cluster::discovery::DiscoveryFile;
+use synod_cluster::event::Event;
 use synod_cluster::layout::CLUSTER_FILE;
 use synod_cluster::lock::holder;
 use synod_cluster::processes::{Ended, Program};
@@ -25,6 +25,7 @@ use synod_host::SERVICES;
 use synod_tls::{PlainAccess, PlainSettings};
 
 use flags::ServiceFlags;
+use output::print_event;
 
 mod background;
 pub(crate) mod down;
@@ -178,7 +179,7 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
         Local::start_with(&args.dir, &args.options(), &args.settings, program(log_format)?)?;
     let _discovery = DiscoveryFile::create(&args.dir.join(CLUSTER_FILE));
     if args.json {
-        print_json(&output::started_as_json(&cluster.described, &cluster.nodes.pids(), &args.dir));
+        print_event(&output::started(&cluster.described, &cluster.nodes.pids(), &args.dir));
     } else {
         output::show_cluster(&cluster.described, &args.dir);
     }
@@ -209,11 +210,11 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
                 None => unchecked.clear(),
             },
             ended = cluster.nodes.ended() => {
-                let event = output::ended_as_json(&ended, &cluster.nodes);
+                let event = output::ended(&ended, &cluster.nodes);
                 unchecked.insert(ended.node);
                 match removed.take(&ended.node) {
                     Some(node) => output::show_removed(node, args.json),
-                    None if args.json => print_json(&event),
+                    None if args.json => print_event(&Event::Ended(event)),
                     None => output::show_ended(&event),
                 }
                 if cluster.nodes.is_empty() {
@@ -239,7 +240,7 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
     down::end_tasks(&args.dir, &cluster.described).await;
     drop(cluster);
     if args.json {
-        print_json(&json!({ "event": "stopped" }));
+        print_event(&Event::Stopped);
     }
     Ok(Exit::Done)
 }
@@ -251,7 +252,7 @@ async fn announce(cluster: &Local, leader: u64, args: &UpArgs) {
     }
     let unrestored = Vec::from_iter(cluster.unrestored().await);
     if args.json {
-        print_json(&json!({ "event": "ready", "leader": leader, "unrestored": unrestored }));
+        print_event(&Event::Ready { leader, unrestored });
     } else {
         let how_to_stop =
             "Ctrl-C stops the cluster; the same command starts it again with its data.";

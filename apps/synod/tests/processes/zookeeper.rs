@@ -38,9 +38,7 @@ pub(crate) async fn address(http: &str) -> String {
     until("the port is open", async || {
         let status =
             synod_zookeeper_client::status(&[http.into()], &Connector::default()).await.ok()?;
-        let own =
-            status["servers"].as_array()?.iter().find(|server| server["id"] == status["id"])?;
-        own["address"].as_str().map(Into::into)
+        status.own_address().map(Into::into)
     })
     .await
 }

@@ -121,14 +121,14 @@ fn jvm_flags() -> String {
 
 /// The keys of `[zookeeper]` that stand for ZooKeeper's configuration, and the settings that a server
 /// would refuse. The file may come from another machine. Changes nothing.
-pub(crate) fn settings_of(
+pub(crate) fn settings_of<T: serde::de::DeserializeOwned>(
     config: &Path,
-) -> std::result::Result<(serde_json::Value, Vec<String>), ErrorMessage> {
+) -> std::result::Result<(T, Vec<String>), ErrorMessage> {
     let mut properties = Properties::read(config, &jvm_flags(), Source::Copy)?;
     let translation = Translation::with_refusals(&mut properties)?;
     let entries = translation.settings.iter().filter_map(|setting| setting.entry_of("zookeeper"));
     let settings = entries.map(|(key, value)| (key, serde_json::json!(value))).collect();
-    Ok((settings, properties.refusals))
+    Ok((serde_json::from_value(settings).map_err(ErrorMessage::new)?, properties.refusals))
 }
 
 fn warn(warning: &str, log_format: LogFormat) {

@@ -5,14 +5,14 @@ use std::time::Duration;
 use clap::Args;
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use serde_json::Value;
+use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
 use synod_cli::output::{print_json, table};
 use synod_cli::target::{ClusterArgs, address};
 use synod_net::{Error, Outcome};
 use synod_tls::{Connector, Pem};
-use synod_zookeeper_client::{Options, servers_in, status};
+use synod_zookeeper_client::{Figures, Options, Status, status};
 use tokio::time::{Instant, timeout_at};
 
 /// The default of `--timeout-ms`, and its upper limit.
@@ -55,16 +55,10 @@ fn is_between_servers(connector: &Connector) -> bool {
     text.is_some_and(|text| text.starts_with(Pem::ANY_HOST))
 }
 
-/// The address for clients of the server that has reported this status.
-fn own_address(status: &Value) -> Option<&str> {
-    let mut servers = status["servers"].as_array()?.iter();
-    servers.find(|server| server["id"] == status["id"])?["address"].as_str()
-}
-
 /// The answers that arrive in time. A machine that is off must not delay every command for long.
-async fn gather<F>(mut asked: FuturesUnordered<F>) -> Vec<Value>
+async fn gather<T, F>(mut asked: FuturesUnordered<F>) -> Vec<T>
 where
-    F: Future<Output = std::result::Result<Value, Error>>,
+    F: Future<Output = std::result::Result<T, Error>>,
 {
     let majority = asked.len() / 2 + 1;
     let mut deadline = Instant::now() + FURTHER_NODES_TIMEOUT;
@@ -142,8 +136,8 @@ impl TargetArgs {
         // ZooKeeper's protocol cannot name a cluster, and another cluster may listen at the address
         // of a member that is down. With a cluster's file, a port counts only if its own node has
         // named it.
-        let named = [&first].into_iter().chain(&others).filter_map(own_address);
-        let listed = if connector.cluster().is_some() { Vec::new() } else { servers_in(&first) };
+        let named = [&first].into_iter().chain(&others).filter_map(Status::own_address);
+        let listed = if connector.cluster().is_some() { Vec::new() } else { first.addresses() };
         let mut servers = Vec::new();
         for server in named.map(str::to_owned).chain(listed) {
             if !servers.contains(&server) {
@@ -155,15 +149,14 @@ impl TargetArgs {
 
     /// Gets the status. All servers report their own addresses and states: the lines of `zoo.cfg`
     /// need not have the ports for clients.
-    async fn status(&self) -> Result<Value> {
+    async fn status(&self) -> Result<Status> {
         let (nodes, connector) = (self.nodes()?, Connector::current());
         let mut first = status(&nodes, &connector).await.map_err(http_failure)?;
-        let Some(servers) = first["servers"].as_array_mut() else { return Ok(first) };
         let asked = nodes.iter().map(|node| status(std::slice::from_ref(node), &connector));
         for other in join_all(asked).await.into_iter().flatten() {
-            if let Some(server) = servers.iter_mut().find(|server| server["id"] == other["id"]) {
-                server["address"] = own_address(&other).into();
-                server["state"] = other["server_state"].clone();
+            if let Some(server) = first.servers.iter_mut().find(|server| server.id == other.id) {
+                server.address = other.own_address().map(Into::into);
+                server.state = Some(other.figures.server_state);
             }
         }
         Ok(first)
@@ -171,28 +164,27 @@ impl TargetArgs {
 
     pub(crate) async fn show_status(&self) -> Result<Exit> {
         let status = self.status().await?;
-        let field = |name: &str| plain(&status[name]);
+        let Figures { server_state, znode_count, ephemerals_count, global_sessions, .. } =
+            &status.figures;
         if self.cluster.json {
-            print_json(&status);
+            print_json(&json!(status));
         } else {
             let mut servers = table(&["node", "address", "state"]);
-            for server in status["servers"].as_array().into_iter().flatten() {
-                servers.add_row(["id", "address", "state"].map(|name| plain(&server[name])));
+            for server in &status.servers {
+                let row = [json!(server.id), json!(server.address), json!(server.state)];
+                servers.add_row(row.each_ref().map(plain));
             }
-            outln!("connect string: {}\n{servers}", servers_in(&status).join(","));
-            let (nodes, ephemerals) = (field("znode_count"), field("ephemerals_count"));
+            outln!("connect string: {}\n{servers}", status.addresses().join(","));
             outln!(
-                "{nodes} nodes, {ephemerals} of them ephemeral; {} sessions",
-                field("global_sessions")
+                "{znode_count} nodes, {ephemerals_count} of them ephemeral; {global_sessions} sessions"
             );
         }
-        match &*field("server_state") {
-            state @ ("not serving" | "read-only") => Err(Failure::new(
-                Exit::NotDone,
-                format!("node {} is {state}; see `synod doctor`", field("id")),
-            )),
-            _ => Ok(Exit::Done),
+
+        if let "not serving" | "read-only" = server_state.as_str() {
+            let what = format!("node {} is {server_state}; see `synod doctor`", status.id);
+            return Err(Failure::new(Exit::NotDone, what));
         }
+        Ok(Exit::Done)
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::join_all;
-use serde_json::{Value, json};
+use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::moving::{self, Findings, MoveArgs, Progress};
 use synod_cli::output::print_json;
@@ -59,7 +59,7 @@ struct Nodes {
     http: Client,
     addresses: Vec<String>,
     /// The answer of one node to `/zookeeper/status`, at the start of the command.
-    status: Value,
+    status: synod_zookeeper_client::Status,
     retry_time: Duration,
 }
 
@@ -205,7 +205,7 @@ pub(crate) async fn import(target: &TargetArgs, args: &ImportArgs) -> Result<Exi
     }
 
     // Servers under `serve` that wait for their first data export nothing, and have no nodes.
-    let is_empty = nodes.status["znode_count"] == Tree::default().node_count();
+    let is_empty = nodes.status.figures.znode_count == Tree::default().node_count();
     let present = if is_empty { State::default() } else { nodes.download().await? };
     let mut paths = check::added_paths(&present);
     let mut session = None;
@@ -286,7 +286,7 @@ async fn check(
         state.memory_bytes() + size_bytes,
     );
 
-    let offered = &nodes.status["settings"];
+    let offered = &nodes.status.settings;
     check::tree(state, offered, &mut findings);
     check::settings(args.config.as_deref(), offered, &mut findings);
     check::target((state, present), &args.moving, &mut findings);

@@ -4,13 +4,13 @@
 //! A [`Client`] has one session. Concurrent calls share its connection, and it moves to another server
 //! when that is lost. [`status`] finds the servers of a synod cluster.
 
+mod documents;
 mod link;
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use serde_json::Value;
 use synod_io::sync::lock;
 use synod_net::http::{self, StatusCode, Timeouts};
 use synod_net::{Error as NetError, Outcome};
@@ -20,6 +20,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
+pub use documents::{Figures, Offered, Server, Status};
 pub use synod_zookeeper_core::{Acl, Create, Error, Event, EventKind, Request, Response, Stat};
 
 /// Timeout of one attempt to reach a server. Another one is tried then.
@@ -234,7 +235,7 @@ impl Drop for Client {
 ///
 /// # Errors
 /// The most specific failure, if none answers.
-pub async fn status(nodes: &[String], connector: &Connector) -> Result<Value, NetError> {
+pub async fn status(nodes: &[String], connector: &Connector) -> Result<Status, NetError> {
     let http =
         http::Client::new(connector.clone(), Timeouts::new(ATTEMPT_TIMEOUT, ATTEMPT_TIMEOUT));
     let ask = async |node: &str| {
@@ -258,11 +259,4 @@ pub async fn status(nodes: &[String], connector: &Connector) -> Result<Value, Ne
         }
     }
     Err(failure)
-}
-
-/// The addresses for clients in the result of [`status`].
-#[must_use]
-pub fn servers_in(status: &Value) -> Vec<String> {
-    let servers = status["servers"].as_array().into_iter().flatten();
-    servers.filter_map(|server| server["address"].as_str().map(Into::into)).collect()
 }

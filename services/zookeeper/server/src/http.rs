@@ -18,9 +18,10 @@ use synod_http::{
     Security, Service, refuse,
 };
 use synod_io::sync::lock;
-use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Problem};
+use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health, Placement, Problem};
 use synod_rights::Kind;
 use synod_runtime::{MemoryQuota, NodeControl, NodeStatus};
+use synod_zookeeper_client::{Offered, Server, Status};
 use synod_zookeeper_core::ensemble::{Ensemble, node_id};
 use synod_zookeeper_core::jute::Reader;
 use synod_zookeeper_core::{Error, Import, Mode};
@@ -128,7 +129,13 @@ async fn status(
     };
     let leader = facts.shared.log().status().log.leader;
     let own = |id| facts.address().filter(|_| id == facts.file.id());
-    let describe = |id: NodeId, address: Option<String>, is_observer| json!({ "id": id.0, "address": address, "observer": is_observer, "leader": Some(id) == leader });
+    let describe = |id: NodeId, address, observer| Server {
+        id: id.0,
+        address,
+        observer,
+        leader: Some(id) == leader,
+        state: None,
+    };
     let mut servers = Vec::from_iter(ensemble.members.iter().map(|(id, member)| {
         describe(node_id(*id), own(node_id(*id)).or(member.reachable_client()), member.is_observer)
     }));
@@ -137,29 +144,28 @@ async fn status(
         servers.push(describe(facts.file.id(), own(facts.file.id()), false));
     }
 
-    let mut status = Value::from_iter(words::figures(&facts));
-    (status["id"], status["zxid"], status["servers"]) =
-        (json!(facts.file.id), json!(zxid), json!(servers));
-    status["settings"] = offered(&facts, context.server().security());
+    let figures = serde_json::from_value(Value::from_iter(words::figures(&facts)));
+    let figures = figures.expect("every server has the figures that `Figures` names");
+    let settings = offered(&facts, context.server().security());
+    let status = json!(Status { id: facts.file.id, zxid, servers, settings, figures });
     ([(CONTENT_TYPE, "application/json")], format!("{status}\n"))
 }
 
-/// The settings that the check of an import compares with ZooKeeper's. None of them is secret.
-fn offered(facts: &Facts, security: &Security) -> Value {
+fn offered(facts: &Facts, security: &Security) -> Offered {
     let settings = &facts.settings;
     // The users of a secure cluster count as users of SASL, and its TLS covers this port.
     let has_users = security.has_node_certificate();
     let requires_tls = has_users && security.tls_mode() == Some(synod_tls::Mode::Require);
-    json!({
-        "max_request_bytes": settings.max_request_bytes,
-        "max_session_timeout_ms": settings.max_session_timeout_ms,
-        "required_schemes": settings.required_schemes,
-        "skip_acl": settings.skip_acl,
-        "users": has_users,
-        "sasl": has_users || settings.sasl_file.is_some(),
-        "tls": has_users || facts.tls.is_some(),
-        "plain": !requires_tls && settings.tls != PortTls::Require,
-    })
+    Offered {
+        max_request_bytes: settings.max_request_bytes,
+        max_session_timeout_ms: settings.max_session_timeout_ms,
+        required_schemes: settings.required_schemes.clone(),
+        skip_acl: settings.skip_acl,
+        users: has_users,
+        sasl: has_users || settings.sasl_file.is_some(),
+        tls: has_users || facts.tls.is_some(),
+        plain: !requires_tls && settings.tls != PortTls::Require,
+    }
 }
 
 async fn standing(State(facts): State<Arc<Facts>>) -> String {
@@ -171,7 +177,8 @@ async fn own_placement(State(facts): State<Arc<Facts>>) -> Response {
     if facts.settings.ensemble().is_none() {
         return refuse(StatusCode::NOT_FOUND, "this node does not run under `zookeeper serve`");
     }
-    json!({ "node": facts.file.id, "waits": placement::waits(&facts) }).to_string().into_response()
+    let placement = Placement { node: facts.file.id, waits: placement::waits(&facts) };
+    json!(placement).to_string().into_response()
 }
 
 async fn own_sources(Extension(caller): Extension<Caller>) -> String {

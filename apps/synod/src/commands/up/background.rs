@@ -4,17 +4,16 @@
 use std::path::Path;
 use std::time::Duration;
 
-use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::interrupt::Stop;
-use synod_cli::output::print_json;
 use synod_cli::{LogFormat, outln};
 use synod_cluster::config::Cluster;
+use synod_cluster::event::Event;
 use synod_cluster::lock::{self, Holder};
 use synod_cluster::{Background, layout, running};
 use tokio::time::{sleep, timeout};
 
-use super::output::{self, Pids};
+use super::output::{self, Pids, print_event};
 use super::{UpArgs, down, program};
 
 /// Maximum wait for the cluster to become ready.
@@ -71,7 +70,7 @@ pub(super) async fn complete(args: &UpArgs, holder: Holder) -> Result<Exit> {
     }
     started.iter().for_each(|(node, pid)| output::show_restarted(*node, *pid, args.json));
     if args.json {
-        print_json(&json!({ "event": "running", "pid": pid.as_raw_pid(), "dir": dir }));
+        print_event(&Event::Running { pid: pid.as_raw_pid(), dir: dir.clone() });
     } else if started.is_empty() {
         outln!("the cluster in {} {unchanged}", dir.display());
     }
@@ -101,38 +100,26 @@ async fn until_ready(detached: &mut Background, args: &UpArgs, cluster: &Cluster
         let ended = detached.ended();
         let ended = ended.map_err(|error| Failure::new(Exit::Fatal, error))?;
         while let Some(event) = detached.next_event() {
-            let name = event["event"].as_str();
-            if args.json && name.is_some() {
-                print_json(&event);
-            }
-            match name {
-                Some("started") => {
-                    pids = output::pids(&event);
-                    if !args.json {
-                        output::show_cluster(cluster, dir);
+            match event {
+                Err(failure) => why = failure,
+                Ok(event) if args.json => {
+                    print_event(&event);
+                    if let Event::Ready { .. } = event {
+                        return Ok(Exit::Done);
                     }
                 }
-                Some("ready") => {
-                    if !args.json {
-                        let leader = event["leader"].as_u64().unwrap_or_default();
-                        let how_to_stop = output::how_to_stop(dir);
-                        let unrestored: Vec<String> =
-                            serde_json::from_value(event["unrestored"].clone()).unwrap_or_default();
-                        output::show_how_to_use(
-                            leader,
-                            &unrestored,
-                            cluster,
-                            &pids,
-                            dir,
-                            &how_to_stop,
-                        )
+                Ok(Event::Started { nodes, .. }) => {
+                    pids = nodes.iter().filter_map(|node| Some((node.node, node.pid?))).collect();
+                    output::show_cluster(cluster, dir);
+                }
+                Ok(Event::Ready { leader, unrestored }) => {
+                    let how_to_stop = output::how_to_stop(dir);
+                    output::show_how_to_use(leader, &unrestored, cluster, &pids, dir, &how_to_stop)
                         .await;
-                    }
                     return Ok(Exit::Done);
                 }
-                Some("ended") if !args.json => output::show_ended(&event),
-                Some(_) => {}
-                None => why = event["error"].as_str().unwrap_or_default().to_owned(),
+                Ok(Event::Ended(node)) => output::show_ended(&node),
+                Ok(_) => {}
             }
         }
         if let Some(status) = ended {

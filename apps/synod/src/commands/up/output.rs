@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
 use std::path::Path;
 
-use serde_json::{Value, json};
+use serde_json::json;
 use synod_cli::outln;
 use synod_cli::output::print_json;
 use synod_cli::program::{program, shell_quote};
 use synod_cluster::config::{AUTH, Cluster, Node};
+use synod_cluster::event::{EndedNode, Event, StartedNode};
 use synod_cluster::processes::{Ended, Processes};
 use synod_cluster::{discovery, layout};
 use synod_host::{SERVICES, Service};
@@ -18,34 +19,39 @@ use super::guide::{Guide, MAX_ROWS, rows};
 /// The pids of the running nodes, by node id.
 pub(super) type Pids = BTreeMap<u64, u32>;
 
-pub(super) fn started_as_json(cluster: &Cluster, pids: &Pids, dir: &Path) -> Value {
+pub(super) fn print_event(event: &Event) {
+    print_json(&json!(event));
+}
+
+pub(super) fn started(cluster: &Cluster, pids: &Pids, dir: &Path) -> Event {
     let nodes = cluster.nodes.iter().map(|node| {
-        let mut described = json!({
-            "node": node.id,
-            "pid": pids.get(&node.id),
-            "client": node.client,
-            "peer": node.peer,
-            "http": node.http,
-            "log": layout::log_file(dir, node.id),
-        });
+        let mut ports = BTreeMap::<String, BTreeMap<_, _>>::new();
         if let Ok(file) = Node::read(&layout::node_file(dir, node.id)) {
             for profile in file.services.profiles() {
                 let addresses = profile.addresses(&file).unwrap_or_default();
                 for (port, address) in profile.ports.iter().zip(addresses) {
-                    described[profile.name][port.name] = address.announced.into();
+                    let of_service = ports.entry(profile.name.into()).or_default();
+                    of_service.insert(port.name.into(), address.announced);
                 }
             }
         }
-        described
+        StartedNode {
+            node: node.id,
+            pid: pids.get(&node.id).copied(),
+            client: node.client.clone(),
+            peer: node.peer.clone(),
+            http: node.http.clone(),
+            log: layout::log_file(dir, node.id),
+            ports,
+        }
     });
-    json!({
-        "event": "started",
-        "cluster": format!("{:016x}", cluster.cluster),
-        "engine": cluster.engine,
-        "services": services(cluster, dir).iter().map(|service| service.name).collect::<Vec<_>>(),
-        "dir": dir,
-        "nodes": nodes.collect::<Vec<_>>(),
-    })
+    Event::Started {
+        cluster: format!("{:016x}", cluster.cluster),
+        engine: cluster.engine,
+        services: services(cluster, dir).iter().map(|service| service.name.into()).collect(),
+        dir: dir.into(),
+        nodes: nodes.collect(),
+    }
 }
 
 pub(super) fn show_cluster(cluster: &Cluster, dir: &Path) {
@@ -139,56 +145,43 @@ pub(super) fn reached_by_default(dir: &Path) -> bool {
     discovery::is_default(&dir.join(layout::CLUSTER_FILE))
 }
 
-pub(super) fn ended_as_json(ended: &Ended, nodes: &Processes) -> Value {
-    json!({
-        "event": "ended",
-        "node": ended.node,
-        "pid": ended.pid,
-        "how": ended.how,
-        "restarted": nodes.pid(ended.node),
-        "running": nodes.len(),
-        "nodes": nodes.started(),
-    })
+pub(super) fn ended(ended: &Ended, nodes: &Processes) -> EndedNode {
+    EndedNode {
+        node: ended.node,
+        pid: ended.pid,
+        how: ended.how.clone(),
+        restarted: nodes.pid(ended.node),
+        running: nodes.len(),
+        nodes: nodes.started(),
+    }
 }
 
-/// Prints the JSON event of a node's exit as text.
-pub(super) fn show_ended(event: &Value) {
+pub(super) fn show_ended(EndedNode { node, pid, how, restarted, running, nodes }: &EndedNode) {
     let yellow = anstyle::AnsiColor::Yellow.on_default();
-    let (node, pid) = (&event["node"], &event["pid"]);
-    let how = event["how"].as_str().unwrap_or_default();
     outln!("{yellow}node {node} (pid {pid}) ended: {how}{yellow:#}");
-    match event["restarted"].as_u64() {
+    match restarted {
         Some(pid) => outln!("node {node} runs again, pid {pid}"),
-        None => outln!(
-            "{} of {} nodes run; another `up` starts the rest",
-            event["running"],
-            event["nodes"]
-        ),
+        None => outln!("{running} of {nodes} nodes run; another `up` starts the rest"),
     }
 }
 
 /// Reports a node that was started again on request.
 pub(super) fn show_restarted(node: u64, pid: u32, json: bool) {
-    match json {
-        true => print_json(&json!({ "event": "restarted", "node": node, "pid": pid })),
-        false => outln!("node {node} runs again, pid {pid}"),
+    if json {
+        print_event(&Event::Restarted { node, pid });
+    } else {
+        outln!("node {node} runs again, pid {pid}");
     }
 }
 
 /// Reports a node that stays down because it is no member.
 pub(super) fn show_removed(node: u64, json: bool) {
-    match json {
-        true => print_json(&json!({ "event": "removed", "node": node })),
-        false => outln!(
+    if json {
+        print_event(&Event::Removed { node });
+    } else {
+        outln!(
             "node {node} was removed and stays down; before adding it again, run `synod repair \
              --force` on its directory and set `join = true` in its file"
-        ),
+        );
     }
-}
-
-/// The pids in a `started` event.
-pub(super) fn pids(event: &Value) -> Pids {
-    let nodes = event["nodes"].as_array().map_or(&[][..], Vec::as_slice);
-    let pid = |node: &Value| Some((node["node"].as_u64()?, node["pid"].as_u64()? as u32));
-    nodes.iter().filter_map(pid).collect()
 }

@@ -32,7 +32,7 @@ async fn only_our_commands_find_the_addresses_of_a_cluster_of_nodes() {
     until("one node knows all addresses", async || {
         let status =
             synod_zookeeper_client::status(&cluster.https[..1], &Default::default()).await.ok()?;
-        (synod_zookeeper_client::servers_in(&status) == servers).then_some(())
+        (status.addresses() == servers).then_some(())
     })
     .await;
 }

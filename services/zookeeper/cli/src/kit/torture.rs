@@ -11,9 +11,7 @@ use synod_kit::torture::{
 };
 use synod_sim::Rng;
 use synod_tls::Connector;
-use synod_zookeeper_client::{
-    Client, Error, Options, Request, Response, Unanswered, servers_in, status,
-};
+use synod_zookeeper_client::{Client, Error, Options, Request, Response, Unanswered, status};
 use synod_zookeeper_sim::history::{self, Answer, Call, EPHEMERALS_END, Reply};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
@@ -66,7 +64,7 @@ impl Connection {
     /// Opens a session. The servers are looked up each time, because the members change.
     async fn open(&self) -> Result<Client, ErrorMessage> {
         let status = status(&self.nodes, &Connector::current()).await.map_err(ErrorMessage::new)?;
-        let mut servers = servers_in(&status);
+        let mut servers = status.addresses();
         let first = (self.number as usize)
             .checked_rem(servers.len())
             .ok_or("no node has a port for clients")?;

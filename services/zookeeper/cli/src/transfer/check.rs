@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use serde_json::Value;
+use serde::Deserialize;
+use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::moving::{Findings, MoveArgs, Verdict};
-use synod_zookeeper_client::Client;
+use synod_zookeeper_client::{Client, Offered};
 use synod_zookeeper_core::{CONFIG, Error, Node, Request, State, Tree, parent};
 
 use super::compare;
@@ -29,8 +30,19 @@ pub(super) const GAPS: [&str; 11] = [
 /// A version that a node reaches only after 2^32 - 2 writes. -1 would match any version.
 const NO_VERSION: i32 = -2;
 
-/// Checks the ACLs and the sizes of the nodes. `offered` has the settings from the target's status.
-pub(super) fn tree(state: &State, offered: &Value, findings: &mut Findings<'_>) {
+/// The keys of `[zookeeper]` that the check compares, as far as ZooKeeper's configuration sets them.
+#[derive(Deserialize)]
+struct Wanted {
+    required_schemes: Option<Vec<String>>,
+    sasl_file: Option<String>,
+    tls: Option<String>,
+    tls_listen: Option<String>,
+    max_request_bytes: Option<i64>,
+    max_session_timeout_ms: Option<i64>,
+}
+
+/// Checks the ACLs and the sizes of the nodes.
+pub(super) fn tree(state: &State, offered: &Offered, findings: &mut Findings<'_>) {
     let identities = || state.tree.acls().flat_map(|acl| acl.iter()).map(|entry| &entry.identity);
     let has = |scheme: &str| identities().any(|identity| identity.scheme == scheme);
 
@@ -58,22 +70,22 @@ pub(super) fn tree(state: &State, offered: &Value, findings: &mut Findings<'_>) 
         );
     }
 
-    if has("sasl") && offered["sasl"] == false {
+    if has("sasl") && !offered.sasl {
         let what = "ACLs name users of SASL, and synod has no such login";
         findings.gap("sasl", what, "Set `sasl_file` under [zookeeper]");
     }
-    if has("x509") && offered["tls"] == false {
+    if has("x509") && !offered.tls {
         let what = "ACLs name certificates, and synod has no TLS";
         findings.gap("tls", what, "Set `tls` and its stores under [zookeeper]");
     }
-    if offered["skip_acl"] == true && identities().any(|identity| identity.scheme != "world") {
+    if offered.skip_acl && identities().any(|identity| identity.scheme != "world") {
         let what = "synod checks no ACL, so protected nodes are open to all";
         findings.gap("skip-acl", what, "Remove `skip_acl` or `skipACL` from its settings");
     }
     let sizes = state.tree.nodes(None).map(|(path, node)| (path.len() + node.bytes().len(), path));
-    if let Some(((size_bytes, path), limit)) =
-        sizes.max().zip(offered["max_request_bytes"].as_u64())
-        && size_bytes as u64 > limit
+    let limit = offered.max_request_bytes;
+    if let Some((size_bytes, path)) = sizes.max()
+        && size_bytes > limit
     {
         let what = format!("{path} has {size_bytes} bytes, and synod refuses writes above {limit}");
         findings.gap("large-nodes", what, "Raise `max_request_bytes` under [zookeeper]");
@@ -81,12 +93,14 @@ pub(super) fn tree(state: &State, offered: &Value, findings: &mut Findings<'_>) 
 }
 
 /// Checks the settings in ZooKeeper's file `zoo.cfg`.
-pub(super) fn settings(config: Option<&Path>, offered: &Value, findings: &mut Findings<'_>) {
+pub(super) fn settings(config: Option<&Path>, offered: &Offered, findings: &mut Findings<'_>) {
     let Some(config) = config else {
         return findings.not_checked("required logins, TLS and limits; name zoo.cfg with --config");
     };
-    let (wanted, refusals) = crate::serve::settings_of(config)
-        .unwrap_or_else(|why| (Value::Null, vec![why.to_string()]));
+    let (wanted, refusals) = match crate::serve::settings_of::<Wanted>(config) {
+        Ok((wanted, refusals)) => (Some(wanted), refusals),
+        Err(why) => (None, vec![why.to_string()]),
+    };
     if !refusals.is_empty() {
         findings.gap(
             "settings",
@@ -94,37 +108,41 @@ pub(super) fn settings(config: Option<&Path>, offered: &Value, findings: &mut Fi
             "Make sure that no client depends on this, and accept",
         );
     }
-    if wanted.is_null() {
+    let Some(wanted) = wanted else {
         return findings.not_checked("the other settings in that file");
-    }
+    };
     findings.not_checked(
         "flags of ZooKeeper's JVM, unless they are in this command's SERVER_JVMFLAGS or JVMFLAGS",
     );
-    if offered.is_null() {
-        return;
-    }
 
-    let (required, own) = (&wanted["required_schemes"], &offered["required_schemes"]);
-    if !required.is_null() && required != own {
+    if let Some(required) = wanted.required_schemes
+        && required != offered.required_schemes
+    {
+        let required = json!(required);
+        let own = json!(offered.required_schemes);
         let what = format!(
             "ZooKeeper serves only clients that log in with {required}, and synod requires {own}"
         );
         findings.gap("logins", what, "Set `required_schemes` under [zookeeper]");
     }
-    if !wanted["sasl_file"].is_null() && offered["sasl"] == false {
+    if wanted.sasl_file.is_some() && !offered.sasl {
         let what = "ZooKeeper has logins with SASL, and synod has none";
         findings.gap("sasl", what, "Set `sasl_file` under [zookeeper]");
     }
-    let wants_tls = !wanted["tls"].is_null() || !wanted["tls_listen"].is_null();
-    if wants_tls && offered["tls"] == false
-        || wanted["tls"] == "require" && offered["plain"] == true
-    {
+    let wants_tls = wanted.tls.is_some() || wanted.tls_listen.is_some();
+    if wants_tls && !offered.tls || wanted.tls.as_deref() == Some("require") && offered.plain {
         let what = "synod lacks ZooKeeper's TLS, or also serves clients without it";
         findings.gap("tls", what, "Set `tls` and its stores under [zookeeper]");
     }
-    for key in ["max_request_bytes", "max_session_timeout_ms"] {
-        let (old, new) = (&wanted[key], &offered[key]);
-        if old.as_u64() > new.as_u64() {
+    for (key, old, new) in [
+        ("max_request_bytes", wanted.max_request_bytes, offered.max_request_bytes as i64),
+        (
+            "max_session_timeout_ms",
+            wanted.max_session_timeout_ms,
+            offered.max_session_timeout_ms.into(),
+        ),
+    ] {
+        if let Some(old) = old.filter(|old| *old > new) {
             let what = format!("ZooKeeper allows {old}, and synod has `{key}` = {new}");
             findings.gap("limits", what, "Raise it under [zookeeper]");
         }
