@@ -26,7 +26,7 @@ use synod_http::Buffers;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::runtime::{Builder, Runtime};
 
-use etcd::http2::{Fields, Part, RequestBody, Response, Service, put_field, serve};
+use etcd::http2::{Fields, ResponsePiece, RequestBody, Response, Service, put_field, serve};
 use etcd::limits;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -191,17 +191,17 @@ impl Service for Recorder<'_> {
 }
 
 impl Response for Call {
-    fn poll_part(&mut self, context: &mut Context<'_>) -> Poll<Part> {
+    fn poll_part(&mut self, context: &mut Context<'_>) -> Poll<ResponsePiece> {
         if self.behaviour == Behaviour::Wait {
             return Poll::Pending;
         }
         if let Some(head) = self.head.take() {
-            return Poll::Ready(Part::Head(head));
+            return Poll::Ready(ResponsePiece::Head(head));
         }
         Pin::new(&mut self.body).poll_frame(context).map(|frame| match frame {
-            Some(Ok(frame)) => Part::Data(frame.into_data().unwrap_or_default()),
-            Some(Err(_)) => Part::Abort,
-            None => Part::End(None),
+            Some(Ok(frame)) => ResponsePiece::Data(frame.into_data().unwrap_or_default()),
+            Some(Err(_)) => ResponsePiece::Abort,
+            None => ResponsePiece::End(None),
         })
     }
 }

@@ -6,7 +6,7 @@ use crate::{Rules, Stage};
 
 /// The statement that each side makes in the handshake of a link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Claim {
+pub struct Standpoint {
     /// The sender's stage.
     pub stage: Stage,
     /// The receiver's place among the sender's members.
@@ -28,7 +28,7 @@ pub enum Regard {
 ///
 /// The caller also checks incarnations, which distinguish a late founder from an emptied one.
 #[must_use]
-pub fn link(own: Claim, peer: Claim, rules: impl Rules) -> Option<Stage> {
+pub fn link(own: Standpoint, peer: Standpoint, rules: impl Rules) -> Option<Stage> {
     if !rules.links_need_one_founding() {
         return Some(own.stage);
     }
@@ -70,7 +70,7 @@ mod tests {
             ((born, Outsider), (born, Outsider), Some(born)),
             ((born, Member), (other, Member), None),
         ] {
-            let [one, two] = [one, two].map(|(stage, regard)| Claim { stage, regard });
+            let [one, two] = [one, two].map(|(stage, regard)| Standpoint { stage, regard });
             assert_eq!(link(one, two, Sound), expected, "{one:?} and {two:?}");
             assert_eq!(link(two, one, Sound), expected, "{two:?} and {one:?}");
         }

@@ -3,9 +3,9 @@
 //! Each member hashes its state at one index, and [judges](judge) itself by the hashes of all. Two
 //! faults are assumed never to give the same wrong state. A snapshot does, however: it passes a wrong
 //! state on. A replica that has installed the state of another is therefore a *copy*, until a
-//! comparison is [unanimous](Verdict::Unanimous).
+//! comparison is [unanimous](Agreement::Unanimous).
 //!
-//! 1. A right replica is never judged to [differ](Verdict::Differs).
+//! 1. A right replica is never judged to [differ](Agreement::Differs).
 //! 2. A state that is known to differ is [kept](Standing::must_keep) before another replaces it. A driver
 //!    may omit that for a copy which catches up while an earlier state is kept.
 
@@ -38,7 +38,7 @@ pub struct Report {
 
 /// The result of one comparison for one replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Verdict {
+pub enum Agreement {
     /// All members have the same state. No replica is a copy any longer.
     Unanimous,
     /// The replica equals that of a majority.
@@ -81,14 +81,14 @@ pub fn judge(
     members: &Membership,
     reports: &BTreeMap<NodeId, Report>,
     rules: impl Rules,
-) -> Verdict {
-    let Some(own) = reports.get(&me) else { return Verdict::Inconclusive };
+) -> Agreement {
+    let Some(own) = reports.get(&me) else { return Agreement::Inconclusive };
     let reported = reports.iter().filter(|(node, _)| members.contains(**node));
     let others = reported.clone().filter(|(_, report)| report.hash != own.hash);
     let others = Vec::from_iter(others.map(|(node, _)| *node));
     let replicas = members.iter().filter(|member| member.seat != MemberRole::Arbiter).count();
     if others.is_empty() && reported.clone().count() == replicas {
-        return Verdict::Unanimous;
+        return Agreement::Unanimous;
     }
 
     // A copy repeats the vote of its source. So may a learner, which has usually copied the leader's
@@ -108,10 +108,10 @@ pub fn judge(
         let equal = reported.clone().filter(|(node, other)| other.hash == *hash && votes(**node));
         let equal = Vec::from_iter(equal.map(|(node, _)| *node));
         if equal.len() >= needed {
-            return if *hash == own.hash { Verdict::Agrees } else { Verdict::Differs(equal) };
+            return if *hash == own.hash { Agreement::Agrees } else { Agreement::Differs(equal) };
         }
     }
-    if others.is_empty() { Verdict::Inconclusive } else { Verdict::Disputed(others) }
+    if others.is_empty() { Agreement::Inconclusive } else { Agreement::Disputed(others) }
 }
 
 #[cfg(test)]
@@ -123,7 +123,7 @@ mod tests {
 
     /// The verdict on node 1. `states` has a letter for each member: its hash, or `-` for no report.
     /// `1` and `2` are copies of `a` and `b`.
-    fn verdict(seats: &[MemberRole], states: &str) -> Verdict {
+    fn verdict(seats: &[MemberRole], states: &str) -> Agreement {
         let nodes = || (1..).map(NodeId);
         let member = |(node, &seat)| Member {
             seat,
@@ -144,38 +144,38 @@ mod tests {
 
     #[test]
     fn a_majority_of_all_voters_decides() {
-        assert_eq!(verdict(&[Voter; 3], "aab"), Verdict::Agrees);
-        assert_eq!(verdict(&[Voter; 3], "a-a"), Verdict::Agrees);
-        assert_eq!(verdict(&[Voter; 3], "abb"), Verdict::Differs(nodes(&[2, 3])));
-        assert_eq!(verdict(&[Voter; 3], "abc"), Verdict::Disputed(nodes(&[2, 3])));
-        assert_eq!(verdict(&[Voter; 3], "ab-"), Verdict::Disputed(nodes(&[2])));
-        assert_eq!(verdict(&[Voter; 5], "abb--"), Verdict::Disputed(nodes(&[2, 3])));
-        assert_eq!(verdict(&[Voter; 5], "aa---"), Verdict::Inconclusive);
-        assert_eq!(verdict(&[Voter; 3], "-bb"), Verdict::Inconclusive);
+        assert_eq!(verdict(&[Voter; 3], "aab"), Agreement::Agrees);
+        assert_eq!(verdict(&[Voter; 3], "a-a"), Agreement::Agrees);
+        assert_eq!(verdict(&[Voter; 3], "abb"), Agreement::Differs(nodes(&[2, 3])));
+        assert_eq!(verdict(&[Voter; 3], "abc"), Agreement::Disputed(nodes(&[2, 3])));
+        assert_eq!(verdict(&[Voter; 3], "ab-"), Agreement::Disputed(nodes(&[2])));
+        assert_eq!(verdict(&[Voter; 5], "abb--"), Agreement::Disputed(nodes(&[2, 3])));
+        assert_eq!(verdict(&[Voter; 5], "aa---"), Agreement::Inconclusive);
+        assert_eq!(verdict(&[Voter; 3], "-bb"), Agreement::Inconclusive);
     }
 
     #[test]
     fn learners_are_judged_but_make_no_majority() {
-        assert_eq!(verdict(&[Learner, Voter, Voter], "abb"), Verdict::Differs(nodes(&[2, 3])));
-        assert_eq!(verdict(&[Voter, Voter, Learner], "abb"), Verdict::Disputed(nodes(&[2, 3])));
-        assert_eq!(verdict(&[Learner, Voter], "ab"), Verdict::Disputed(nodes(&[2])));
-        assert_eq!(verdict(&[Learner, Voter], "aa"), Verdict::Unanimous);
+        assert_eq!(verdict(&[Learner, Voter, Voter], "abb"), Agreement::Differs(nodes(&[2, 3])));
+        assert_eq!(verdict(&[Voter, Voter, Learner], "abb"), Agreement::Disputed(nodes(&[2, 3])));
+        assert_eq!(verdict(&[Learner, Voter], "ab"), Agreement::Disputed(nodes(&[2])));
+        assert_eq!(verdict(&[Learner, Voter], "aa"), Agreement::Unanimous);
     }
 
     #[test]
     fn copies_are_judged_but_neither_make_nor_block_a_majority() {
-        assert_eq!(verdict(&[Voter; 3], "ab2"), Verdict::Disputed(nodes(&[2, 3])));
-        assert_eq!(verdict(&[Voter; 3], "1ab"), Verdict::Disputed(nodes(&[3])));
-        assert_eq!(verdict(&[Voter; 3], "a1-"), Verdict::Inconclusive);
-        assert_eq!(verdict(&[Voter; 3], "1bb"), Verdict::Differs(nodes(&[2, 3])));
-        assert_eq!(verdict(&[Voter; 5], "a11bb"), Verdict::Differs(nodes(&[4, 5])));
-        assert_eq!(verdict(&[Voter; 3], "1a1"), Verdict::Unanimous, "no other state is left");
-        assert_eq!(verdict(&[Voter; 5], "1aaa-"), Verdict::Agrees, "it stays a copy");
+        assert_eq!(verdict(&[Voter; 3], "ab2"), Agreement::Disputed(nodes(&[2, 3])));
+        assert_eq!(verdict(&[Voter; 3], "1ab"), Agreement::Disputed(nodes(&[3])));
+        assert_eq!(verdict(&[Voter; 3], "a1-"), Agreement::Inconclusive);
+        assert_eq!(verdict(&[Voter; 3], "1bb"), Agreement::Differs(nodes(&[2, 3])));
+        assert_eq!(verdict(&[Voter; 5], "a11bb"), Agreement::Differs(nodes(&[4, 5])));
+        assert_eq!(verdict(&[Voter; 3], "1a1"), Agreement::Unanimous, "no other state is left");
+        assert_eq!(verdict(&[Voter; 5], "1aaa-"), Agreement::Agrees, "it stays a copy");
     }
 
     #[test]
     fn an_arbiter_breaks_no_tie() {
-        assert_eq!(verdict(&[Voter, Voter, Arbiter], "ab-"), Verdict::Disputed(nodes(&[2])));
-        assert_eq!(verdict(&[Voter, Voter, Arbiter], "aa-"), Verdict::Unanimous);
+        assert_eq!(verdict(&[Voter, Voter, Arbiter], "ab-"), Agreement::Disputed(nodes(&[2])));
+        assert_eq!(verdict(&[Voter, Voter, Arbiter], "aa-"), Agreement::Unanimous);
     }
 }

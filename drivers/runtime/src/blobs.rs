@@ -1,7 +1,7 @@
 //! Blobs (snapshots): large files that engines refer to only by handle.
 //!
 //! `DIR/blobs/ID` is a complete, durable blob. `ID.part` is being written or received, and is
-//! renamed to `ID` after a sync. Each user of a blob holds a [`Claim`] on it. Unclaimed blobs are
+//! renamed to `ID` after a sync. Each user of a blob holds a [`BlobPin`] on it. Unclaimed blobs are
 //! removed at startup and while the node runs.
 //!
 //! Next: [`store`] (files and claims), [`file`] (the snapshot format), [`ledger`] (the blobs that
@@ -22,5 +22,5 @@ mod transfers;
 /// the same disk.
 const SYNC_EVERY_BYTES: usize = 4 << 20;
 
-pub(crate) use store::{Claim, Store};
+pub(crate) use store::{BlobPin, Store};
 pub(crate) use transfers::{Direction, Transfer, Transfers};

@@ -42,7 +42,7 @@ use synod_replica::comparison::Standing;
 
 use crate::AnySeed;
 use crate::api::groups::GroupSlot;
-use crate::blobs::Claim;
+use crate::blobs::BlobPin;
 use crate::core::Core;
 use crate::core::inbox::Arrived;
 use crate::transport::{Net, kind};
@@ -146,7 +146,7 @@ pub(crate) enum Input {
         slot: GroupSlot,
         from: NodeId,
         snapshot: Snapshot,
-        claim: Claim,
+        claim: BlobPin,
     },
     /// The attempt to install a peer's state has ended.
     Installed {

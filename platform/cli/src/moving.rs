@@ -194,7 +194,7 @@ impl<'a> Findings<'a> {
 /// The result of comparing one key or node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-pub enum Verdict {
+pub enum Match {
     /// Both sides have it, with the same contents and metadata.
     Equal,
     /// The key or node is absent on one side, because its lease or session has ended.
@@ -207,7 +207,7 @@ pub enum Verdict {
     Extra,
 }
 
-/// The key in JSON and the words for each [`Verdict`].
+/// The key in JSON and the words for each [`Match`].
 const VERDICTS: [(&str, &str); 5] = [
     ("equal", "equal"),
     ("expired", "expired"),
@@ -220,14 +220,14 @@ const VERDICTS: [(&str, &str); 5] = [
 #[derive(Debug, Default)]
 pub struct Comparison {
     counts: [u64; VERDICTS.len()],
-    named: Vec<(Verdict, String)>,
+    named: Vec<(Match, String)>,
 }
 
 impl Comparison {
     /// Counts the verdict on the key or node `name`.
-    pub fn add(&mut self, verdict: Verdict, name: &[u8]) {
+    pub fn add(&mut self, verdict: Match, name: &[u8]) {
         self.counts[verdict as usize] += 1;
-        if !matches!(verdict, Verdict::Equal | Verdict::Expired) && self.count(verdict) <= MAX_NAMED
+        if !matches!(verdict, Match::Equal | Match::Expired) && self.count(verdict) <= MAX_NAMED
         {
             self.named.push((verdict, format!("\"{}\"", name.escape_ascii())));
         }
@@ -235,13 +235,13 @@ impl Comparison {
 
     /// The number of keys or nodes with this verdict.
     #[must_use]
-    pub fn count(&self, verdict: Verdict) -> u64 {
+    pub fn count(&self, verdict: Match) -> u64 {
         self.counts[verdict as usize]
     }
 
     /// The first names with this verdict, separated by commas.
     #[must_use]
-    pub fn names(&self, verdict: Verdict) -> String {
+    pub fn names(&self, verdict: Match) -> String {
         let named = self.named.iter().filter(|(own, _)| *own == verdict);
         let rest = (self.count(verdict) > MAX_NAMED).then_some("...");
         Vec::from_iter(named.map(|(_, name)| name.as_str()).chain(rest)).join(", ")
@@ -255,7 +255,7 @@ impl Comparison {
 
     /// Prints the differences and the counts.
     pub fn print(&self, is_json: bool) {
-        for verdict in [Verdict::Different, Verdict::Missing, Verdict::Extra] {
+        for verdict in [Match::Different, Match::Missing, Match::Extra] {
             if self.count(verdict) > 0 {
                 let (words, names) = (VERDICTS[verdict as usize].1, self.names(verdict));
                 report(is_json, format_args!("compare: {words}: {names}"));

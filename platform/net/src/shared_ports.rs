@@ -36,13 +36,13 @@ pub enum Port {
     /// The protocol between nodes. Never served at another port.
     Peer,
     /// A service's protocol that has no port of its own.
-    Claimed(&'static Claim),
+    Claimed(&'static PortProtocol),
 }
 
 /// The connections that a service takes from the node's ports. Claims are tried before the node's
 /// own protocols, in the order of their registration.
 #[derive(PartialEq, Eq, Debug)]
-pub struct Claim {
+pub struct PortProtocol {
     /// The ports at which the protocol is served.
     pub ports: &'static [Port],
     /// The possible first bytes of a connection.
@@ -51,7 +51,7 @@ pub struct Claim {
     pub except: &'static [(Port, &'static str)],
 }
 
-impl Claim {
+impl PortProtocol {
     /// Whether a connection that arrived at `port` belongs to the service. Consumes no bytes.
     async fn matches(&self, port: Port, stream: &mut Stream) -> bool {
         let mut starts = self.starts.to_vec();
@@ -149,7 +149,7 @@ impl SharedPorts {
         self.listener(port, Some(ip.to_canonical())).is_some()
     }
 
-    fn claims_at(&self, port: Port) -> Vec<&'static Claim> {
+    fn claims_at(&self, port: Port) -> Vec<&'static PortProtocol> {
         let claim = |listener: &Listener| match listener.port {
             Port::Claimed(claim) if claim.ports.contains(&port) => Some(claim),
             _ => None,
@@ -195,27 +195,27 @@ async fn detect(stream: &mut Stream) -> Option<Port> {
     loop {
         let first = stream.peek(count).await.ok().filter(|first| first.len() >= count)?;
         match classify(first) {
-            Verdict::Is(port) => return Some(port),
-            Verdict::Neither => return None,
-            Verdict::TooShort => count = first.len() + 1,
+            Recognition::Is(port) => return Some(port),
+            Recognition::Neither => return None,
+            Recognition::TooShort => count = first.len() + 1,
         }
     }
 }
 
 #[derive(PartialEq, Eq, Debug)]
-enum Verdict {
+enum Recognition {
     Is(Port),
     Neither,
     TooShort,
 }
 
-fn classify(first: &[u8]) -> Verdict {
+fn classify(first: &[u8]) -> Recognition {
     let methods = HTTP_METHODS.iter().map(|method| (method.as_bytes(), Port::Http));
     for (prefix, port) in methods.chain([(&Credential::MARK[..], Port::Client)]) {
         if first.starts_with(prefix) {
-            return Verdict::Is(port);
+            return Recognition::Is(port);
         } else if prefix.starts_with(first) {
-            return Verdict::TooShort;
+            return Recognition::TooShort;
         }
     }
     // A client's first frame has format 1 and a length of 16 to 28 bytes. It is a hello, or has kind
@@ -229,8 +229,8 @@ fn classify(first: &[u8]) -> Verdict {
         _ => true,
     };
     match first.iter().enumerate().all(fits) {
-        false => Verdict::Neither,
-        true if first.len() > 18 => Verdict::Is(Port::Client),
-        true => Verdict::TooShort,
+        false => Recognition::Neither,
+        true if first.len() > 18 => Recognition::Is(Port::Client),
+        true => Recognition::TooShort,
     }
 }

@@ -93,7 +93,7 @@ mod view;
 
 pub use config::{Config, Direction, Judgement, Stop};
 pub use invariants::Sanity;
-pub use message::{Message, Verdict};
+pub use message::{Message, RumorFeedback};
 pub use node::Gossip;
 pub use rules::{MEANINGS, RULES, Rules};
 pub use rumors::{Rumor, RumorId};

@@ -29,13 +29,13 @@ pub enum Message {
     /// The reply to received rumors, if feedback is enabled.
     Feedback {
         /// A verdict for each accepted or known rumor.
-        verdicts: Vec<Verdict>,
+        verdicts: Vec<RumorFeedback>,
     },
 }
 
 /// A receiver's feedback on one rumor.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub struct Verdict {
+pub struct RumorFeedback {
     /// The rumor's id.
     pub id: RumorId,
     /// Whether the rumor was new to the receiver in the current round.
@@ -65,7 +65,7 @@ impl fmt::Display for Message {
             }
             Self::Feedback { verdicts } => {
                 f.write_str("Feedback")?;
-                verdicts.iter().try_for_each(|Verdict { id, news }| {
+                verdicts.iter().try_for_each(|RumorFeedback { id, news }| {
                     write!(f, " {id} {}", if *news { "news" } else { "known" })
                 })
             }

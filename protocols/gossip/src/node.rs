@@ -14,7 +14,7 @@ use synod_engine::{
 use crate::rumors::{Reception, Rumors};
 use crate::{
     Config, Direction, Event, Judgement, Message, Refusal, Request, Rules, Rumor, RumorId, Timer,
-    Verdict, View,
+    RumorFeedback, View,
 };
 
 /// A node that gossips.
@@ -164,10 +164,10 @@ impl<R: Rules> Gossip<R> {
                 Reception::First { forgot } => {
                     forgot.into_iter().for_each(|id| context.emit(Event::Forgot(id)));
                     context.emit(Event::Heard(rumor));
-                    verdicts.push(Verdict { id, news: true });
+                    verdicts.push(RumorFeedback { id, news: true });
                 }
-                Reception::Again => verdicts.push(Verdict { id, news: true }),
-                Reception::Known => verdicts.push(Verdict { id, news: false }),
+                Reception::Again => verdicts.push(RumorFeedback { id, news: true }),
+                Reception::Known => verdicts.push(RumorFeedback { id, news: false }),
                 Reception::NoRoom => {}
             }
         }
@@ -176,7 +176,7 @@ impl<R: Rules> Gossip<R> {
         }
     }
 
-    fn judged(&mut self, verdicts: &[Verdict]) {
+    fn judged(&mut self, verdicts: &[RumorFeedback]) {
         verdicts.iter().for_each(|verdict| self.rumors.judged(verdict.id, verdict.news));
     }
 }

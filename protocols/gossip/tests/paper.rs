@@ -4,7 +4,7 @@ use bytes::Bytes;
 use synod_engine::{NodeId, Token};
 use synod_gossip::{
     Config, Direction, Event, Gossip, Judgement, Message, Refusal, Request, Rumor, RumorId, Stop,
-    Timer, Verdict,
+    Timer, RumorFeedback,
 };
 use synod_stage::Stepper;
 
@@ -49,7 +49,7 @@ fn push(number: u64) -> Message {
 }
 
 fn feedback(number: u64, news: bool) -> Message {
-    Message::Feedback { verdicts: vec![Verdict { id: rumor(number).id, news }] }
+    Message::Feedback { verdicts: vec![RumorFeedback { id: rumor(number).id, news }] }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use synod_engine::Token;
 
 use crate::packet::{LENGTH_BYTES, join};
-use crate::{Event, Order, Part};
+use crate::{Event, Order, Framing};
 
 /// Unsent messages, in request order.
 #[derive(Clone, Default, Hash)]
@@ -36,7 +36,7 @@ pub(crate) const PAST: u64 = 0;
 /// The content of one packet.
 pub(crate) struct Content {
     pub(crate) first: u64,
-    pub(crate) part: Part,
+    pub(crate) part: Framing,
     pub(crate) bytes: Bytes,
 }
 
@@ -74,7 +74,7 @@ impl Backlog {
     pub(crate) fn take(&mut self, room_bytes: usize, out: &mut Vec<Event>) -> Option<Content> {
         if let Some(past) = self.past.front().cloned() {
             let (part, bytes) = self.cut(&past, room_bytes);
-            if matches!(part, Part::One | Part::Last) {
+            if matches!(part, Framing::One | Framing::Last) {
                 self.past.pop_front();
             }
             return Some(Content { first: PAST, part, bytes });
@@ -84,7 +84,7 @@ impl Backlog {
         let payload = next.payload.clone();
         if payload.len() - self.sent_bytes > room_bytes || self.sent_bytes > 0 {
             let (part, bytes) = self.cut(&payload, room_bytes);
-            if part == Part::Last {
+            if part == Framing::Last {
                 self.send(1, out);
             }
             return Some(Content { first, part, bytes });
@@ -96,10 +96,10 @@ impl Backlog {
         });
         let count = fitting.count().max(1);
         let (part, bytes) = match count {
-            1 => (Part::One, payload),
+            1 => (Framing::One, payload),
             _ => {
                 let payloads = self.waiting.iter().take(count).map(|next| &next.payload);
-                (Part::Several, join(payloads, room_bytes))
+                (Framing::Several, join(payloads, room_bytes))
             }
         };
         self.send(count, out);
@@ -113,14 +113,14 @@ impl Backlog {
     }
 
     /// Returns the next fragment of a message, or the whole message if it fits.
-    fn cut(&mut self, payload: &Bytes, room_bytes: usize) -> (Part, Bytes) {
+    fn cut(&mut self, payload: &Bytes, room_bytes: usize) -> (Framing, Bytes) {
         let begin = self.sent_bytes;
         if payload.len() - begin > room_bytes {
             self.sent_bytes += room_bytes;
-            return (Part::Piece, payload.slice(begin..begin + room_bytes));
+            return (Framing::Piece, payload.slice(begin..begin + room_bytes));
         }
         self.sent_bytes = 0;
-        (if begin == 0 { Part::One } else { Part::Last }, payload.slice(begin..))
+        (if begin == 0 { Framing::One } else { Framing::Last }, payload.slice(begin..))
     }
 
     fn send(&mut self, count: usize, out: &mut Vec<Event>) {
@@ -145,7 +145,7 @@ mod tests {
         backlog
     }
 
-    fn taken(backlog: &mut Backlog, room_bytes: usize) -> Vec<(u64, Part, usize)> {
+    fn taken(backlog: &mut Backlog, room_bytes: usize) -> Vec<(u64, Framing, usize)> {
         let mut out = Vec::new();
         let contents = core::iter::from_fn(|| backlog.take(room_bytes, &mut out));
         contents.map(|content| (content.first, content.part, content.bytes.len())).collect()
@@ -154,13 +154,13 @@ mod tests {
     #[test]
     fn small_messages_share_a_packet_and_large_ones_are_cut() {
         let mut some = backlog(&[10, 20, 0, 70, 100, 101, 5]);
-        let first = (1, Part::Several, 10 + 20 + 3 * LENGTH_BYTES);
+        let first = (1, Framing::Several, 10 + 20 + 3 * LENGTH_BYTES);
         let rest = [
-            (4, Part::One, 70),
-            (5, Part::One, 100),
-            (6, Part::Piece, 100),
-            (6, Part::Last, 1),
-            (7, Part::One, 5),
+            (4, Framing::One, 70),
+            (5, Framing::One, 100),
+            (6, Framing::Piece, 100),
+            (6, Framing::Last, 1),
+            (7, Framing::One, 5),
         ];
         assert_eq!(taken(&mut some, 100), [&[first][..], &rest].concat());
         assert_eq!(some.size_bytes(), 0);
@@ -169,8 +169,8 @@ mod tests {
     #[test]
     fn a_message_that_a_view_cut_off_begins_again() {
         let mut some = backlog(&[150]);
-        assert_eq!(some.take(100, &mut Vec::new()).map(|content| content.part), Some(Part::Piece));
+        assert_eq!(some.take(100, &mut Vec::new()).map(|content| content.part), Some(Framing::Piece));
         some.begin_again(Vec::new());
-        assert_eq!(taken(&mut some, 100), [(1, Part::Piece, 100), (1, Part::Last, 50)]);
+        assert_eq!(taken(&mut some, 100), [(1, Framing::Piece, 100), (1, Framing::Last, 50)]);
     }
 }

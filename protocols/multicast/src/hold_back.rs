@@ -10,7 +10,7 @@ use synod_engine::NodeId;
 use crate::backlog::PAST;
 use crate::packet::split;
 use crate::stream::Stream;
-use crate::{Multicast, Order, Packet, Part, Rules};
+use crate::{Multicast, Order, Packet, Framing, Rules};
 
 /// A message that has arrived and is not delivered yet.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -83,8 +83,8 @@ fn wait(stream: &Stream, packet: &Packet) -> Wait {
 
 fn payloads(packet: &Packet) -> Vec<Bytes> {
     match packet.part {
-        Part::Several => split(packet.content.clone()).collect(),
-        Part::One | Part::Last => vec![packet.content.clone()],
-        Part::Piece => Vec::new(),
+        Framing::Several => split(packet.content.clone()).collect(),
+        Framing::One | Framing::Last => vec![packet.content.clone()],
+        Framing::Piece => Vec::new(),
     }
 }

@@ -26,7 +26,7 @@ pub struct Packet {
     /// acknowledged at once.
     pub uniform: bool,
     /// The layout of `content`.
-    pub part: Part,
+    pub part: Framing,
     /// The causal dependencies. For causal messages: a member's index and its last causal packet
     /// that the sender had delivered, for each member where this changed since the sender's last
     /// causal packet. For total-order messages: one entry, with the number of total-order packets
@@ -42,7 +42,7 @@ pub struct Packet {
 
 /// The layout of a packet's content.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub enum Part {
+pub enum Framing {
     /// Several messages, each prefixed with its length in two little-endian bytes.
     Several,
     /// A single whole message.
@@ -56,7 +56,7 @@ pub enum Part {
 impl Packet {
     /// Whether the packet is delivered on arrival, even if earlier packets are missing.
     pub(crate) fn goes_ahead(&self) -> bool {
-        let is_whole = matches!(self.part, Part::Several | Part::One);
+        let is_whole = matches!(self.part, Framing::Several | Framing::One);
         self.order == Order::Unordered && is_whole && !self.uniform
     }
 }
@@ -89,7 +89,7 @@ impl fmt::Display for Packet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { number, first, order, part, ranges, content, .. } = self;
         write!(f, "{number}")?;
-        if !content.is_empty() || *part != Part::Several {
+        if !content.is_empty() || *part != Framing::Several {
             write!(f, " ({} bytes, {order}, from message {first})", content.len())?;
         }
         for (of, through) in ranges {

@@ -9,7 +9,7 @@ use synod_engine::{Context, NodeId};
 
 use crate::backlog::Content;
 use crate::config::{ENTRY_BYTES, HEADER_BYTES};
-use crate::{Event, Message, Multicast, Order, Packet, Part, Rules, Slow, Timer};
+use crate::{Event, Message, Multicast, Order, Packet, Framing, Rules, Slow, Timer};
 
 /// Number of acknowledgements sent per window of received packets.
 const ACKS_PER_WINDOW: u64 = 4;
@@ -72,7 +72,7 @@ impl<R: Rules> Multicast<R> {
         let taken = HEADER_BYTES + ENTRY_BYTES * (causes.len() + ranges.len());
         let room_bytes = self.config.max_message_bytes - taken;
         let content = kind.and_then(|_| self.backlog.take(room_bytes, out));
-        let nothing = Content { first: 0, part: Part::Several, bytes: Bytes::new() };
+        let nothing = Content { first: 0, part: Framing::Several, bytes: Bytes::new() };
         let Content { first, part, bytes: content } = content.unwrap_or(nothing);
         let (number, stable) = (self.group.sent() + 1, self.group.mine().stable);
         let packet =

@@ -10,7 +10,7 @@ use synod_engine::{Instant, NodeId};
 
 use crate::packet::split;
 use crate::repair::RepairWindow;
-use crate::{Event, Order, Packet, Part, Runs};
+use crate::{Event, Order, Packet, Framing, Runs};
 
 /// The packets of one member, as far as this node knows them.
 #[derive(Clone)]
@@ -351,15 +351,15 @@ impl Stream {
         let Some(packet) = self.next(order).cloned() else { return };
         let lane = &mut self.lanes[order as usize];
         lane.next += 1;
-        if matches!(packet.part, Part::Piece | Part::Last) {
+        if matches!(packet.part, Framing::Piece | Framing::Last) {
             lane.pieces.extend_from_slice(&packet.content);
         }
         match packet.part {
-            Part::Several | Part::One => {
+            Framing::Several | Framing::One => {
                 self.delivered = self.delivered.max(emit_messages(&packet, sender, out));
             }
-            Part::Piece => {}
-            Part::Last => {
+            Framing::Piece => {}
+            Framing::Last => {
                 let payload = core::mem::take(&mut lane.pieces).into();
                 self.delivered = self.delivered.max(packet.first);
                 out.push(Event::Delivered { sender, number: packet.first, order, payload });
@@ -378,7 +378,7 @@ impl Stream {
         }
         for slot in self.slots.iter().skip((self.have + 1 - self.front) as usize) {
             if let Slot::Here { packet, .. } = slot
-                && matches!(packet.part, Part::Several | Part::One)
+                && matches!(packet.part, Framing::Several | Framing::One)
                 && packet.order == Order::Unordered
                 && packet.uniform
             {
@@ -433,7 +433,7 @@ impl Hash for Stream {
 /// Adds a `Delivered` event for each message in a packet. Returns the number of the last message.
 fn emit_messages(packet: &Packet, sender: NodeId, out: &mut Vec<Event>) -> u64 {
     let Packet { first, order, content, .. } = packet;
-    if packet.part == Part::One {
+    if packet.part == Framing::One {
         let payload = content.clone();
         out.push(Event::Delivered { sender, number: *first, order: *order, payload });
         return *first;

@@ -81,7 +81,7 @@ pub struct Entry {
 
 /// A set of keys that are checked together.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Part {
+pub enum KeyGroup {
     /// A single key that no range covers.
     One(Key),
     /// All keys within a group of overlapping ranges.
@@ -126,12 +126,12 @@ impl Maps {
         Self { spans }
     }
 
-    fn part(&self, key: &Bytes) -> Part {
+    fn part(&self, key: &Bytes) -> KeyGroup {
         let after = self.spans.partition_point(|span| span.from <= *key);
         let span = after.checked_sub(1).map(|index| &self.spans[index]);
         match span.filter(|span| span.to.as_ref().is_none_or(|to| key < to)) {
-            Some(span) => Part::Span(span.clone()),
-            None => Part::One(Key(key.clone())),
+            Some(span) => KeyGroup::Span(span.clone()),
+            None => KeyGroup::One(Key(key.clone())),
         }
     }
 }
@@ -140,9 +140,9 @@ impl Model for Maps {
     type Input = Input;
     type Output = Output;
     type State = Held;
-    type Key = Part;
+    type Key = KeyGroup;
 
-    fn key(&self, input: &Input) -> Part {
+    fn key(&self, input: &Input) -> KeyGroup {
         match input {
             Input::One(input) => self.part(input.key()),
             Input::Many { range } => self.part(&range.from),
@@ -326,7 +326,7 @@ impl fmt::Display for Output {
     }
 }
 
-impl fmt::Debug for Part {
+impl fmt::Debug for KeyGroup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::One(key) => write!(f, "{key:?}"),

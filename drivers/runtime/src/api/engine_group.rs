@@ -17,7 +17,7 @@ use synod_engine::{
 
 use crate::api::bounds::HostedWorker;
 use crate::api::groups::GroupSlot;
-use crate::apply::pool::Lane;
+use crate::apply::pool::ApplyLane;
 use crate::core::effects::GroupOutlets;
 use crate::core::inbox::{Control, Stop};
 use crate::core::link::Delivery;
@@ -110,7 +110,7 @@ impl<E: HostedWorker> Service for Requests<E> {
 /// The lane of a group without a state machine.
 struct Idle;
 
-impl Lane for Idle {
+impl ApplyLane for Idle {
     fn take(&self, _: bool) -> usize {
         0
     }

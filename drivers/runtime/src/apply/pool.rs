@@ -25,7 +25,7 @@ pub(crate) const PIECE: usize = 4096;
 pub(crate) const BRIEF: usize = 32;
 
 /// A group's work queue and its state machine, with the type erased.
-pub(crate) trait Lane: Send + Sync {
+pub(crate) trait ApplyLane: Send + Sync {
     /// Takes a batch of the queued work, or all of it. Returns the number of entries and reads.
     fn take(&self, all: bool) -> usize;
     /// Runs the taken work in order and replies. After a failure, the remaining work was not done.
@@ -44,7 +44,7 @@ pub(crate) trait Lane: Send + Sync {
 pub(crate) struct Pool {
     row: Mutex<Schedule>,
     changed: Condvar,
-    lanes: Vec<Arc<dyn Lane>>,
+    lanes: Vec<Arc<dyn ApplyLane>>,
     /// Number of pending entries and reads per group.
     unapplied: Vec<AtomicUsize>,
     budget: QueueBudget,
@@ -71,7 +71,7 @@ enum State {
 impl Pool {
     /// Creates a pool for `lanes`, in group order. The pool is full at `max_unapplied` entries and
     /// reads.
-    pub(crate) fn new(lanes: Vec<Arc<dyn Lane>>, max_unapplied: usize, inbox: Arc<Inbox>) -> Self {
+    pub(crate) fn new(lanes: Vec<Arc<dyn ApplyLane>>, max_unapplied: usize, inbox: Arc<Inbox>) -> Self {
         let groups = lanes.len();
         let states = vec![State::Idle; groups];
         let row = Schedule { lanes: states, ready: VecDeque::new(), closed: false, lost: false };

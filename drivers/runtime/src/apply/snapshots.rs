@@ -16,7 +16,7 @@ use synod_wal::pace::{Activity, Pacer};
 use tracing::{error, info, warn};
 
 use crate::api::groups::GroupSlot;
-use crate::blobs::{Claim, Store, file};
+use crate::blobs::{BlobPin, Store, file};
 use crate::core::inbox::{Control, Inbox};
 use crate::metrics::Metrics;
 use crate::requests::queue::Published;
@@ -229,7 +229,7 @@ impl Writer {
         }
     }
 
-    fn report(&self, id: TaskId, output: Output, claim: Option<Claim>) {
+    fn report(&self, id: TaskId, output: Output, claim: Option<BlobPin>) {
         self.inbox.control(Control::TaskDone { slot: self.slot, id, output, claim });
     }
 }

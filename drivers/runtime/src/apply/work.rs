@@ -17,9 +17,9 @@ use synod_replica::{Confirmation, Duties};
 
 use crate::api::bounds::{HostedDuties, HostedState};
 use crate::api::freeze::FreezeReply;
-use crate::apply::pool::{Lane, PIECE};
+use crate::apply::pool::{ApplyLane, PIECE};
 use crate::apply::replica::Replica;
-use crate::blobs::Claim;
+use crate::blobs::BlobPin;
 use crate::compare::lane::Step;
 use crate::core::inbox::Stop;
 use crate::{Answer, Look, Reply};
@@ -27,7 +27,7 @@ use crate::{Answer, Look, Reply};
 /// A work item for a state machine. Items run in order.
 pub(crate) enum Work<S: StateMachine, R> {
     /// Work from the log. The claim keeps a snapshot's blob until it is installed.
-    Log(synod_replica::Work<S, R>, Option<Claim>),
+    Log(synod_replica::Work<S, R>, Option<BlobPin>),
     /// Answer these from the state as it is.
     Local(Vec<(S::Query, R)>),
     /// Run this function on the state. It is responsible for the reply.
@@ -157,7 +157,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Works<S, R, D> {
     }
 }
 
-impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Lane for Works<S, R, D> {
+impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> ApplyLane for Works<S, R, D> {
     fn take(&self, all: bool) -> usize {
         let works = &mut lock(&self.applier).works;
         assert!(works.is_empty(), "the work that was taken before is done");

@@ -18,7 +18,7 @@ use synod_consensus::StateMachine;
 use synod_engine::Blob;
 use synod_wal::pace::{Activity, Pacer, Step};
 
-use super::{Claim, SYNC_EVERY_BYTES, Store};
+use super::{BlobPin, SYNC_EVERY_BYTES, Store};
 use crate::Frozen;
 use crate::resources::disk::FloorLoan;
 
@@ -39,7 +39,7 @@ pub(crate) fn write(
     store: &Store,
     frozen: &Frozen,
     stopped: &AtomicBool,
-) -> io::Result<(Blob, Claim)> {
+) -> io::Result<(Blob, BlobPin)> {
     write_paced(store, frozen, stopped, Activity::default().pacer(), FloorLoan::NONE)
 }
 
@@ -50,7 +50,7 @@ pub(crate) fn write_paced(
     stopped: &AtomicBool,
     mut pacer: Pacer,
     loan: FloorLoan,
-) -> io::Result<(Blob, Claim)> {
+) -> io::Result<(Blob, BlobPin)> {
     let id = synod_io::random::u64();
     let taken = || io::Error::other(format!("blob {id:016x} is there already"));
     let claim = store.part(id).ok_or_else(taken)?;
@@ -73,7 +73,7 @@ pub(crate) fn write_paced(
 }
 
 fn write_part(
-    claim: &Claim,
+    claim: &BlobPin,
     chunks: &mut dyn Iterator<Item = Bytes>,
     stopped: &AtomicBool,
     pacer: &mut Pacer,
@@ -208,7 +208,7 @@ pub(crate) struct ReadError {
 /// If the file is missing, damaged, or belongs to another service, or once `stopped` is set.
 pub(crate) fn read<S: StateMachine>(
     machine: &S,
-    claim: &Claim,
+    claim: &BlobPin,
     blob: Blob,
     stopped: &AtomicBool,
 ) -> Result<S, ReadError> {
@@ -372,7 +372,7 @@ mod tests {
         }
     }
 
-    fn write_lines(store: &Store, lines: &[Bytes]) -> io::Result<(Blob, Claim)> {
+    fn write_lines(store: &Store, lines: &[Bytes]) -> io::Result<(Blob, BlobPin)> {
         let frozen = Frozen::of(&Lines(lines.to_vec()), Index::ZERO, Epoch(0));
         write(store, &frozen, &AtomicBool::new(false))
     }

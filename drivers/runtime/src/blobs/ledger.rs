@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 
 use synod_engine::Position;
 
-use super::Claim;
+use super::BlobPin;
 
 /// Holds claims on the engine's current blobs and on those that a checkpoint is replacing.
 #[derive(Default)]
 pub(crate) struct Ledger {
     /// Blobs that the engine has learned of, and that no checkpoint has replaced since.
-    known: BTreeMap<u64, Claim>,
+    known: BTreeMap<u64, BlobPin>,
     /// Blobs that a checkpoint has replaced, each with the position of that checkpoint.
-    replaced: Vec<(Position, Claim)>,
+    replaced: Vec<(Position, BlobPin)>,
     /// Blobs received from peers in this turn. They are released unless a record names them in the
     /// same turn.
-    offered: Vec<Claim>,
+    offered: Vec<BlobPin>,
 }
 
 /// The error for a record that names a missing blob. This indicates a bug in the engine.
@@ -25,12 +25,12 @@ pub(crate) struct Missing(pub(crate) u64);
 
 impl Ledger {
     /// Adds a blob that a record or a task gave to the engine.
-    pub(crate) fn learned(&mut self, claim: Claim) {
+    pub(crate) fn learned(&mut self, claim: BlobPin) {
         self.known.insert(claim.id(), claim);
     }
 
     /// Adds a blob from a peer, which the engine may not want.
-    pub(crate) fn offered(&mut self, claim: Option<Claim>) {
+    pub(crate) fn offered(&mut self, claim: Option<BlobPin>) {
         self.offered.extend(claim);
     }
 
@@ -64,7 +64,7 @@ impl Ledger {
     }
 
     /// Returns another claim on a blob that the engine knows.
-    pub(crate) fn claim(&self, id: u64) -> Option<Claim> {
+    pub(crate) fn claim(&self, id: u64) -> Option<BlobPin> {
         let mut others = self.replaced.iter().map(|(_, claim)| claim).chain(&self.offered);
         self.known.get(&id).or_else(|| others.find(|claim| claim.id() == id)).cloned()
     }
@@ -79,7 +79,7 @@ impl Drop for Ledger {
     /// Keeps all known blobs for the next start when the core exits or panics.
     fn drop(&mut self) {
         let replaced = self.replaced.drain(..).map(|(_, claim)| claim);
-        std::mem::take(&mut self.known).into_values().chain(replaced).for_each(Claim::keep);
+        std::mem::take(&mut self.known).into_values().chain(replaced).for_each(BlobPin::keep);
     }
 }
 
@@ -96,7 +96,7 @@ mod tests {
         Store::open(dir, Room::default(), |_| false).unwrap().0
     }
 
-    fn blob(store: &Store, id: u64) -> Claim {
+    fn blob(store: &Store, id: u64) -> BlobPin {
         let claim = store.part(id).unwrap();
         std::fs::write(claim.part_path(), "bytes").unwrap();
         claim.finish().unwrap();

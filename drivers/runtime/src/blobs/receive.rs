@@ -15,7 +15,7 @@ use synod_engine::{Blob, GroupId, Incarnation, NodeId};
 use tracing::{debug, error, info};
 
 use super::stream::{CHUNK_BYTES, Stream};
-use super::{Claim, Direction, SYNC_EVERY_BYTES, Transfer, call};
+use super::{BlobPin, Direction, SYNC_EVERY_BYTES, Transfer, call};
 use crate::compare;
 use crate::core::inbox::{Arrived, Control};
 use crate::resources::disk::FloorLoan;
@@ -129,7 +129,7 @@ fn receive(
 }
 
 /// Makes the bytes of `blob` durable in the store.
-fn receive_bytes(net: &Net, blob: Blob, stream: &mut Stream) -> io::Result<Claim> {
+fn receive_bytes(net: &Net, blob: Blob, stream: &mut Stream) -> io::Result<BlobPin> {
     if blob.size_bytes > net.limits.max_blob_bytes {
         let max = net.limits.max_blob_bytes;
         return Err(io::Error::other(format!("{blob} where at most {max} bytes are taken")));
@@ -145,7 +145,7 @@ fn receive_bytes(net: &Net, blob: Blob, stream: &mut Stream) -> io::Result<Claim
     let claim = net.store.part(blob.id).ok_or_else(busy)?;
     let there = fs::metadata(claim.part_path()).map_or(0, |part| part.len());
     claim.has_room(blob.size_bytes.saturating_sub(there), FloorLoan::NONE)?;
-    let mut part = Part::open(&claim, blob)?;
+    let mut part = PartialBlob::open(&claim, blob)?;
     resume(stream, part.size)?;
     while part.size < blob.size_bytes {
         if net.stopped.load(Ordering::Relaxed) {
@@ -171,8 +171,8 @@ fn resume(stream: &mut Stream, offset: u64) -> io::Result<()> {
 ///
 /// A part is not resumed after a write error. A failed sync is reported only once, and the lost
 /// pages look clean afterwards.
-struct Part<'a, F = File> {
-    claim: &'a Claim,
+struct PartialBlob<'a, F = File> {
+    claim: &'a BlobPin,
     file: F,
     hash: Hash,
     size: u64,
@@ -190,9 +190,9 @@ impl Durable for File {
     }
 }
 
-impl<'a> Part<'a> {
+impl<'a> PartialBlob<'a> {
     /// Opens the part, keeping any bytes from an earlier connection.
-    fn open(claim: &'a Claim, blob: Blob) -> io::Result<Self> {
+    fn open(claim: &'a BlobPin, blob: Blob) -> io::Result<Self> {
         let path = claim.part_path();
         let mut file =
             OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
@@ -217,7 +217,7 @@ impl<'a> Part<'a> {
     }
 }
 
-impl<F: Durable> Part<'_, F> {
+impl<F: Durable> PartialBlob<'_, F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         let written = self.file.write_all(bytes);
         self.keep_or_discard(written)?;
@@ -285,7 +285,7 @@ mod tests {
             let file = File::create(claim.part_path()).unwrap();
             let file = Broken { file, sound };
             let mut part =
-                Part { claim: &claim, file, hash: Hash::default(), size: 0, unsynced: 0 };
+                PartialBlob { claim: &claim, file, hash: Hash::default(), size: 0, unsynced: 0 };
             let bytes = vec![7; SYNC_EVERY_BYTES];
             let mut hash = Hash::default();
             hash.update(&bytes);

@@ -13,7 +13,7 @@ use synod_engine::{Blob, GroupId, NodeId};
 use tracing::{debug, error, info};
 
 use super::stream::{CHUNK_BYTES, Stream};
-use super::{Claim, Direction, Transfer, call};
+use super::{BlobPin, Direction, Transfer, call};
 use crate::core::inbox::Control;
 use crate::transport::{Net, kind};
 
@@ -67,7 +67,7 @@ pub(crate) fn stream(
     to: NodeId,
     offer: (u8, &[u8]),
     blob: Blob,
-    claim: &Claim,
+    claim: &BlobPin,
 ) -> io::Result<()> {
     // Sending a damaged file again cannot help, so the scrub must look at it.
     let suspect = |_: &io::Error| net.scrub.state().is_suspicious = true;

@@ -63,7 +63,7 @@ impl Blob {
 
 /// Prevents the removal of a blob while it is held.
 #[derive(Debug)]
-pub(crate) struct Claim {
+pub(crate) struct BlobPin {
     store: Store,
     id: u64,
 }
@@ -75,7 +75,7 @@ impl Store {
         dir: &Path,
         room: Room,
         needed: impl Fn(u64) -> bool,
-    ) -> io::Result<(Self, Vec<Claim>)> {
+    ) -> io::Result<(Self, Vec<BlobPin>)> {
         create_dir_durably(dir)?;
         crate::private::protect(dir);
         let store = Self(Arc::new(Shared { dir: dir.to_owned(), room, blobs: Mutex::default() }));
@@ -117,24 +117,24 @@ impl Store {
     }
 
     /// A claim on a blob that is whole; `None` if there is none, or no longer.
-    pub(crate) fn whole(&self, id: u64) -> Option<Claim> {
+    pub(crate) fn whole(&self, id: u64) -> Option<BlobPin> {
         let mut blobs = self.lock();
         let blob = blobs.get_mut(&id).filter(|blob| blob.whole && !blob.going)?;
         blob.claims += 1;
         blob.kept_until = None;
-        Some(Claim { store: self.clone(), id })
+        Some(BlobPin { store: self.clone(), id })
     }
 
     /// Claims a blob for writing or resuming. `None` if the blob is complete, has another writer,
     /// or is being removed.
-    pub(crate) fn part(&self, id: u64) -> Option<Claim> {
+    pub(crate) fn part(&self, id: u64) -> Option<BlobPin> {
         let mut blobs = self.lock();
         let blob = blobs.entry(id).or_insert_with(|| Blob::new(false));
         if blob.whole || blob.going || blob.claims > 0 {
             return None;
         }
         blob.claims = 1;
-        Some(Claim { store: self.clone(), id })
+        Some(BlobPin { store: self.clone(), id })
     }
 
     /// Removes unclaimed files: complete blobs at once, and parts if they are too old, too many, or
@@ -226,7 +226,7 @@ fn is_blob_or_part(name: &OsStr) -> bool {
         && path.extension().is_none_or(|extension| extension == "part" || extension == "new")
 }
 
-impl Claim {
+impl BlobPin {
     /// The blob's id.
     pub(crate) fn id(&self) -> u64 {
         self.id
@@ -276,7 +276,7 @@ impl Claim {
     }
 }
 
-impl Clone for Claim {
+impl Clone for BlobPin {
     fn clone(&self) -> Self {
         if let Some(blob) = self.store.lock().get_mut(&self.id) {
             blob.claims += 1;
@@ -285,7 +285,7 @@ impl Clone for Claim {
     }
 }
 
-impl Drop for Claim {
+impl Drop for BlobPin {
     fn drop(&mut self) {
         if let Some(blob) = self.store.lock().get_mut(&self.id) {
             blob.claims -= 1;
@@ -305,7 +305,7 @@ mod tests {
         (dir, store)
     }
 
-    fn whole(store: &Store, id: u64) -> Claim {
+    fn whole(store: &Store, id: u64) -> BlobPin {
         let claim = store.part(id).unwrap();
         fs::write(claim.part_path(), "bytes").unwrap();
         claim.finish().unwrap();

@@ -20,7 +20,7 @@ use crate::api::bounds::{HostedDuties, HostedState};
 use crate::api::freeze::{self, Frozen};
 use crate::apply::replica::Replica;
 use crate::apply::work::Work;
-use crate::blobs::{Claim, file};
+use crate::blobs::{BlobPin, file};
 use crate::core::inbox::{Arrived, Control};
 use crate::startup::service::NodeResources;
 
@@ -63,7 +63,7 @@ pub(crate) enum Step {
     /// A state that holds the entries up to this index is at hand, so they need not be kept.
     Skip(Index),
     /// Replace the rejected state, and go on applying.
-    Install(Handover, Snapshot, Claim),
+    Install(Handover, Snapshot, BlobPin),
     /// Record a dispute with these members.
     Mark(Marker, Vec<NodeId>),
     /// Pass a message with a peer's snapshot to the log.
@@ -310,7 +310,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
         }
     }
 
-    fn replace(&mut self, snapshot: Snapshot, claim: &Claim) -> Result<(), InstallError> {
+    fn replace(&mut self, snapshot: Snapshot, claim: &BlobPin) -> Result<(), InstallError> {
         // The leader may have sent a later snapshot since the request.
         if snapshot.index < self.machine.applied().max(self.compare.skipped) {
             return Err(InstallError::TooOld(snapshot.index));

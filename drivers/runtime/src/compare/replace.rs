@@ -10,7 +10,7 @@ use super::lane::InstallError;
 use super::lane::Step;
 use super::message::Message;
 use super::{Check, Trust};
-use crate::blobs::Claim;
+use crate::blobs::BlobPin;
 use crate::core::Core;
 
 /// The first and the longest interval between requests for a peer's state.
@@ -40,7 +40,7 @@ pub(super) struct Replacement {
 enum Phase {
     Fetching,
     /// A peer's state waits until this node's log has committed the entries in it.
-    Received(Snapshot, Claim),
+    Received(Snapshot, BlobPin),
     Installing,
     /// The state is replaced. The snapshot on disk is not.
     Installed,
@@ -176,7 +176,7 @@ impl Core {
         check: &mut Check,
         from: NodeId,
         snapshot: Snapshot,
-        claim: Claim,
+        claim: BlobPin,
     ) {
         // Several peers may have been asked. A state that is not needed is removed with its claim.
         if self.donors(check).contains(&from)

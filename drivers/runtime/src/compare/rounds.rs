@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use synod_consensus::Index;
 use synod_engine::{Instant, NodeId, Sound};
-use synod_replica::comparison::{Standing, Verdict, judge};
+use synod_replica::comparison::{Standing, Agreement, judge};
 use tracing::{debug, error, info};
 
 use super::lane::Step;
@@ -218,7 +218,7 @@ impl Core {
     }
 
     /// The verdict on this node's replica, whose digest is `own`.
-    fn compare_digests(&self, check: &Check, own: Option<Digest>, digests: &Digests) -> Verdict {
+    fn compare_digests(&self, check: &Check, own: Option<Digest>, digests: &Digests) -> Agreement {
         let members = &self.groups[check.slot.0].own.members;
         let me = self.shared.net.me;
         let reports = own.map(|own| own.comparable(digests)).unwrap_or_default();
@@ -232,7 +232,7 @@ impl Core {
             reports.contains_key(&me) && self.other_replicas(check.slot).all(has_answered);
         let is_disputed = self.comparisons.board.is_disputed(check.slot);
         match judge(me, members, &reports, Sound) {
-            Verdict::Inconclusive if is_complete && !is_disputed => Verdict::Agrees,
+            Agreement::Inconclusive if is_complete && !is_disputed => Agreement::Agrees,
             verdict => verdict,
         }
     }
@@ -253,21 +253,21 @@ impl Core {
         debug!(%service, %index, ?verdict, ?took, "replicas compared");
 
         // The ports read the verdict on other threads, so a wrong replica must never count as trusted.
-        if !matches!(verdict, Verdict::Differs(_)) {
+        if !matches!(verdict, Agreement::Differs(_)) {
             self.change_trust(now, check, Trust::Unchecked, Trust::Trusted);
         }
 
-        if verdict == Verdict::Unanimous {
+        if verdict == Agreement::Unanimous {
             self.end_copy(check, began);
         }
 
-        if verdict != Verdict::Inconclusive && check.copied_at < Some(began) {
+        if verdict != Agreement::Inconclusive && check.copied_at < Some(began) {
             check.is_source_disputed = false;
         }
 
         let rest = REST_FACTOR * took;
         match verdict {
-            Verdict::Unanimous | Verdict::Agrees => {
+            Agreement::Unanimous | Agreement::Agrees => {
                 if board.is_disputed(check.slot) {
                     info!(%service, %index, "the replica agrees with a majority again");
                 }
@@ -277,7 +277,7 @@ impl Core {
                 check.retry = MIN_RETRY;
                 check.due = check.schedule.interval.map(|interval| now + interval.max(rest));
             }
-            Verdict::Differs(majority) => {
+            Agreement::Differs(majority) => {
                 let why = format!("that is {} at entry {index}", list(&majority));
                 board.judged(check.slot, Standing::Differs);
                 check.replacement = Some(Replacement::new(majority));
@@ -285,7 +285,7 @@ impl Core {
                 self.reject(now, check, &why);
                 self.input(check.slot).user.compare(Step::Unmark(check.dispute_marker.clone()));
             }
-            Verdict::Disputed(others) => {
+            Agreement::Disputed(others) => {
                 error!(
                     %service,
                     "the replica differs from that of {} at entry {index}, and no majority agrees; nothing is replaced",
@@ -296,7 +296,7 @@ impl Core {
                 board.judged(check.slot, Standing::Disputed(others));
                 self.retry_later(now, check, rest);
             }
-            Verdict::Inconclusive => self.retry_later(now, check, rest),
+            Agreement::Inconclusive => self.retry_later(now, check, rest),
         }
         board.attempted(check.slot, began);
 

@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 use crate::api::freeze::FreezeReply;
 use crate::api::groups::GroupSlot;
 use crate::apply::duties_port::DutyRequests;
-use crate::blobs::Claim;
+use crate::blobs::BlobPin;
 use crate::core::log::AnyMessage;
 use crate::{Disk, Gate, StopReason};
 
@@ -92,7 +92,7 @@ pub(crate) enum Control {
         slot: GroupSlot,
         id: TaskId,
         output: Output,
-        claim: Option<Claim>,
+        claim: Option<BlobPin>,
     },
     /// Found a group with these members, unless it already has members.
     Found {
@@ -150,7 +150,7 @@ pub(crate) struct Arrived {
     pub(crate) session: Option<u64>,
     pub(crate) message: AnyMessage,
     /// The claim on the message's attachment, if any.
-    pub(crate) claim: Option<Claim>,
+    pub(crate) claim: Option<BlobPin>,
 }
 
 /// The shutdown mode of a node.

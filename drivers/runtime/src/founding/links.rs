@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use synod_engine::{FoundingId, Incarnation, NodeId, Sound};
-use synod_founding::{Claim, Regard, Stage, link};
+use synod_founding::{Standpoint, Regard, Stage, link};
 
 use crate::transport::handshake::{self, Failure, Refusal};
 use crate::transport::{Net, kind};
 
 /// Stands in for a peer that makes no claim. Only the check of incarnations applies to it.
-const UNSTATED: Claim = Claim { stage: Stage::Unnamed, regard: Regard::Member };
+const UNSTATED: Standpoint = Standpoint { stage: Stage::Unnamed, regard: Regard::Member };
 
 /// The frame that a founded node sends on its links.
 #[derive(Serialize, Deserialize)]
@@ -22,16 +22,16 @@ pub(crate) struct Announcement {
 }
 
 /// This node's claim in a handshake, if it makes one.
-pub(crate) fn claim(net: &Net, peer: NodeId) -> Option<Claim> {
+pub(crate) fn claim(net: &Net, peer: NodeId) -> Option<Standpoint> {
     net.founding.is_enabled().then(|| own_claim(net, peer))
 }
 
-fn own_claim(net: &Net, peer: NodeId) -> Claim {
-    Claim { stage: net.founding.stage(), regard: net.admissions.regard(peer) }
+fn own_claim(net: &Net, peer: NodeId) -> Standpoint {
+    Standpoint { stage: net.founding.stage(), regard: net.admissions.regard(peer) }
 }
 
 /// The stage that a link to `peer` would give this node. Changes nothing durable.
-pub(crate) fn check(net: &Net, peer: NodeId, claim: Option<Claim>) -> Result<Stage, Failure> {
+pub(crate) fn check(net: &Net, peer: NodeId, claim: Option<Standpoint>) -> Result<Stage, Failure> {
     let own = own_claim(net, peer);
     if !net.founding.is_enabled() {
         return Ok(own.stage);
@@ -50,7 +50,7 @@ pub(crate) async fn admit(
     net: &Arc<Net>,
     peer: NodeId,
     incarnation: Incarnation,
-    claim: Option<Claim>,
+    claim: Option<Standpoint>,
 ) -> Result<(), Failure> {
     let stage = check(net, peer, claim)?;
     // A replaced peer must not pass its founding on.
@@ -63,7 +63,7 @@ pub(crate) async fn admit(
     let regard = net.admissions.regard(peer);
     let claim = claim.unwrap_or(UNSTATED);
     let adopted = net.founding.update(move |founder| {
-        let own = Claim { stage: founder.state.stage, regard };
+        let own = Standpoint { stage: founder.state.stage, regard };
         let stage = link(own, claim, Sound).ok_or(refusal(peer, own.stage, claim.stage))?;
         founder.state.stage = stage;
         Ok(())
@@ -91,7 +91,7 @@ pub(crate) async fn receive(
     incarnation: Incarnation,
     Announcement { id, founders }: Announcement,
 ) {
-    let claim = Claim { stage: Stage::Founded(id), ..UNSTATED };
+    let claim = Standpoint { stage: Stage::Founded(id), ..UNSTATED };
     if net.founding.id() != Some(id) && admit(&net, peer, incarnation, Some(claim)).await.is_err() {
         // The next handshake reports the reason.
         if let Some(peer) = net.peers.get(peer) {

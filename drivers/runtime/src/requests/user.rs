@@ -20,7 +20,7 @@ use crate::api::groups::GroupSlot;
 use crate::apply::duties_port::DutyRequests;
 use crate::apply::pool::{BRIEF, Filling, Pool};
 use crate::apply::work::{Work, Works};
-use crate::blobs::Claim;
+use crate::blobs::BlobPin;
 use crate::compare::lane::Step;
 use crate::core::inbox::Inbox;
 use crate::metrics::Metrics;
@@ -64,7 +64,7 @@ pub(crate) trait GroupUser: Send {
     ///
     /// # Errors
     /// If the log has broken its contract.
-    fn handle_event(&mut self, event: Event, claim: Option<Claim>) -> Result<(), Violation>;
+    fn handle_event(&mut self, event: Event, claim: Option<BlobPin>) -> Result<(), Violation>;
     /// A snapshot is to be written.
     fn snapshot(&mut self, id: TaskId);
     /// Starts a copy of the state. Returns the read request for the log, or `None` if there is no
@@ -118,7 +118,7 @@ impl GroupUser for () {
     ) -> Taken {
         Taken::default()
     }
-    fn handle_event(&mut self, _: Event, _: Option<Claim>) -> Result<(), Violation> {
+    fn handle_event(&mut self, _: Event, _: Option<BlobPin>) -> Result<(), Violation> {
         Ok(())
     }
     fn snapshot(&mut self, _: TaskId) {}
@@ -314,7 +314,7 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> GroupUser for User<S, R, D
         taken
     }
 
-    fn handle_event(&mut self, mut event: Event, claim: Option<Claim>) -> Result<(), Violation> {
+    fn handle_event(&mut self, mut event: Event, claim: Option<BlobPin>) -> Result<(), Violation> {
         if let Some(took) = self.commit_timer.observe(&event) {
             self.common.metrics.commit_seconds.observe(took.as_secs_f64());
         }

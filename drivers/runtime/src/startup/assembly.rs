@@ -22,7 +22,7 @@ use tokio::sync::{Notify, watch};
 use tracing::{error, info};
 
 use crate::api::groups::{GroupSlot, Groups};
-use crate::apply::pool::{Lane, Pool};
+use crate::apply::pool::{ApplyLane, Pool};
 use crate::apply::snapshots::Snapshots;
 use crate::clock::Clock;
 use crate::compare::worker::{Job, Worker};
@@ -492,7 +492,7 @@ fn dialler(net: Arc<Net>, mut random: Random) -> Dial {
 #[derive(Default)]
 struct BuiltGroups {
     groups: Vec<Group>,
-    lanes: Vec<Arc<dyn Lane>>,
+    lanes: Vec<Arc<dyn ApplyLane>>,
     handles: Vec<Box<dyn Any + Send + Sync>>,
     counted: Vec<Counted>,
     /// Pairs of a following group and the group that it follows.

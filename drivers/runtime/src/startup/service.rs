@@ -15,7 +15,7 @@ use crate::api::bounds::{HostedDuties, HostedState};
 use crate::api::duties::Waker;
 use crate::api::groups::GroupSlot;
 use crate::apply::duties_port::Port;
-use crate::apply::pool::Lane;
+use crate::apply::pool::ApplyLane;
 use crate::apply::replica::{DutySchedule, Replica};
 use crate::apply::snapshots::GroupSnapshots;
 use crate::apply::work::{PanicScope, Works};
@@ -54,7 +54,7 @@ pub(crate) struct Gating {
 /// The parts of a state machine that is ready for requests.
 pub(crate) struct Opened {
     pub(crate) user: Box<dyn GroupUser>,
-    pub(crate) lane: Arc<dyn Lane>,
+    pub(crate) lane: Arc<dyn ApplyLane>,
     /// The published state, if the group is a log.
     pub(crate) published_state: Option<Arc<Published>>,
     /// A [`Handle`], or that of an engine that is no log.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use synod_codec::frame;
 use synod_engine::GroupId;
 
-use super::lane::Lane;
+use super::lane::FrameLane;
 use super::{SLICE_BYTES, pieces};
 
 /// The queues of all groups. The outbox bounds their total size.
@@ -67,7 +67,7 @@ impl Backlog {
     }
 
     /// Moves about one slice to the end of `lane`.
-    pub(super) fn take_slice(&mut self, max_bytes: usize, lane: &mut Lane) {
+    pub(super) fn take_slice(&mut self, max_bytes: usize, lane: &mut FrameLane) {
         // The slice is added to the lane's contents, so small messages cannot starve the backlog.
         let end = lane.bytes() + SLICE_BYTES;
         while lane.bytes() < end

@@ -5,7 +5,7 @@
 //! [version](super::version), in a form that no version will change. A hello carries the offered
 //! version. An answer carries the same if it is accepted, and otherwise the listener's newest.
 //!
-//! The hello and the welcome of a link may end with the sender's [`Claim`].
+//! The hello and the welcome of a link may end with the sender's [`Standpoint`].
 
 use std::net::SocketAddr;
 
@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod_codec::frame::{self, Frame};
 use synod_engine::{ClusterId, Incarnation, NodeId};
-use synod_founding::{Answer, Claim, Request, Stage};
+use synod_founding::{Answer, Standpoint, Request, Stage};
 use synod_tls::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -103,7 +103,7 @@ pub(crate) fn write_hello(
 /// A hello, with its engine and its claim.
 pub(crate) fn read_hello(
     payload: &[u8],
-) -> Result<(Hello, Option<String>, Option<Claim>), Failure> {
+) -> Result<(Hello, Option<String>, Option<Standpoint>), Failure> {
     if let Ok((hello, engine, claim)) = synod_codec::decode::<(_, String, _)>(payload) {
         return Ok((hello, Some(engine).filter(|engine| !engine.is_empty()), Some(claim)));
     }
@@ -174,7 +174,7 @@ pub(crate) async fn introduce(
     version: PeerVersion,
     stream: &mut Stream,
     buffer: &mut BytesMut,
-) -> Result<(Incarnation, Option<Claim>), Failure> {
+) -> Result<(Incarnation, Option<Standpoint>), Failure> {
     let mut out = Vec::new();
     write_hello(net, peer, Purpose::Link, version, &mut out);
     stream.write_all(&out).await?;
@@ -226,7 +226,7 @@ pub(crate) fn check_hello(
     net: &Net,
     version: PeerVersion,
     hello: &Frame,
-) -> Result<(Hello, Option<Claim>), Failure> {
+) -> Result<(Hello, Option<Standpoint>), Failure> {
     let unsupported = |node| Failure::Unsupported { node, version };
     if !(PeerVersion::TRANSFER..=net.newest_version).contains(&version) {
         // A hello of an unknown version cannot be decoded for its node id.

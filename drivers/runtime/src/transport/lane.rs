@@ -20,13 +20,13 @@ const PREFIX_BYTES: usize = 8;
 
 /// Frames, the last of which may take more messages.
 #[derive(Default)]
-pub(crate) struct Lane {
+pub(crate) struct FrameLane {
     bytes: Vec<u8>,
     /// The offset of the open frame.
     open: Option<usize>,
 }
 
-impl Lane {
+impl FrameLane {
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.len()
     }
@@ -115,7 +115,7 @@ mod tests {
 
     /// Pushes messages of these groups and lengths; returns the frames.
     fn frames(messages: &[(u32, usize)]) -> Vec<Frame> {
-        let mut lane = Lane::default();
+        let mut lane = FrameLane::default();
         for (group, length) in messages {
             lane.push(GroupId(*group), MAX, &vec![*group as u8; *length]);
         }
@@ -148,7 +148,7 @@ mod tests {
     /// The released encoding: two messages, then a keepalive.
     #[test]
     fn the_released_bytes_stay() {
-        let mut lane = Lane::default();
+        let mut lane = FrameLane::default();
         lane.push(GroupId(7), MAX, b"one");
         lane.push(GroupId(0x0102_0304), MAX, b"other");
         lane.beat();

@@ -12,7 +12,7 @@ use synod_io::sync::lock;
 use tokio::sync::Notify;
 
 use super::backlog::{Backlog, cost_bytes};
-use super::lane::Lane;
+use super::lane::FrameLane;
 use super::version::PeerVersion;
 use super::{NO_GROUP, SLICE_BYTES, kind};
 
@@ -29,7 +29,7 @@ pub(crate) struct Outbox {
 struct Contents {
     session: Option<Session>,
     /// The frames of the next write.
-    next: Lane,
+    next: FrameLane,
     backlog: Backlog,
     /// A buffer for encoding a message, whose length decides where it is queued.
     encoded: Vec<u8>,

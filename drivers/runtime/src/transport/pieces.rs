@@ -9,11 +9,11 @@ use bytes::Bytes;
 use synod_engine::GroupId;
 
 use super::error::ProtocolError;
-use super::lane::Lane;
+use super::lane::FrameLane;
 use super::{SLICE_BYTES, kind};
 
 /// Appends the first piece of `rest` to `lane`, and returns the number of bytes taken.
-pub(super) fn push(lane: &mut Lane, group: GroupId, rest: &[u8]) -> usize {
+pub(super) fn push(lane: &mut FrameLane, group: GroupId, rest: &[u8]) -> usize {
     let (piece, later) = rest.split_at(rest.len().min(SLICE_BYTES));
     let later_bytes = u32::try_from(later.len()).expect("a message is below 4 GiB");
     lane.push_frame(kind::PIECE, group.0, |out| {

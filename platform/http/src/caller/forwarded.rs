@@ -27,12 +27,12 @@ pub(crate) const CALLER: HeaderName = HeaderName::from_static("synod-caller");
 struct Forwarded {
     address: IpAddr,
     is_secure: bool,
-    claim: Claim,
+    claim: Identified,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Claim {
+enum Identified {
     Anonymous {
         #[serde(with = "SourceFormat")]
         source: Source,
@@ -86,17 +86,17 @@ impl Caller {
     pub fn forwarding_headers(&self) -> HeaderMap {
         let claim = match &self.identity {
             Identity::Anonymous(anonymous) => {
-                Claim::Anonymous { source: anonymous.source, relation: anonymous.relation }
+                Identified::Anonymous { source: anonymous.source, relation: anonymous.relation }
             }
-            Identity::Superuser(name) => Claim::Superuser(name.to_string()),
+            Identity::Superuser(name) => Identified::Superuser(name.to_string()),
             Identity::User(User { name, proof, standing: Some(_), .. }) => {
-                Claim::User { name: name.to_string(), proof: *proof, mark: self.mark() }
+                Identified::User { name: name.to_string(), proof: *proof, mark: self.mark() }
             }
-            Identity::Worker(name) => Claim::Worker(name.to_string()),
+            Identity::Worker(name) => Identified::Worker(name.to_string()),
             Identity::User(_)
             | Identity::ClientOf(_)
             | Identity::Unchecked { .. }
-            | Identity::Untrusted(_) => Claim::Local,
+            | Identity::Untrusted(_) => Identified::Local,
         };
         let forwarded = Forwarded { address: self.address, is_secure: self.is_secure, claim };
         let text = serde_json::to_vec(&forwarded).expect("a caller has no maps");
@@ -134,10 +134,10 @@ impl Caller {
         let caller = match (claim, sender) {
             // A stranger cannot choose the address in the audit log, or hide from that log.
             (_, Some(_)) if self.is_stranger() => return Ok(self.clone()),
-            (Claim::Anonymous { .. }, _) if !security.accepts_anonymous() => {
+            (Identified::Anonymous { .. }, _) if !security.accepts_anonymous() => {
                 return Err(refuse(NO_CREDENTIAL));
             }
-            (Claim::Anonymous { source, relation }, _) => {
+            (Identified::Anonymous { source, relation }, _) => {
                 // The owner of a node on another machine is only a member here.
                 let (source, relation) = match sender {
                     Some(sender) if relation == Relation::Owner => (sender.source, sender.relation),
@@ -148,17 +148,17 @@ impl Caller {
                 security.anonymous_as(&origin, relation).await
             }
             // While a cluster moves to TLS, a node that has it may dial one that has none yet.
-            (Claim::Superuser(_), Some(_)) => self.clone(),
-            (Claim::User { name, .. }, Some(_)) if name == ROOT => self.clone(),
-            (Claim::User { .. } | Claim::Worker(_), Some(_)) => {
+            (Identified::Superuser(_), Some(_)) => self.clone(),
+            (Identified::User { name, .. }, Some(_)) if name == ROOT => self.clone(),
+            (Identified::User { .. } | Identified::Worker(_), Some(_)) => {
                 return Err(refuse("only a node with a certificate speaks for a user"));
             }
-            (Claim::Superuser(name), None) => Self::superuser(security, &origin, &name),
-            (Claim::Worker(name), None) => Self::worker(security, &origin, &name),
-            (Claim::User { name, proof, mark }, None) => {
+            (Identified::Superuser(name), None) => Self::superuser(security, &origin, &name),
+            (Identified::Worker(name), None) => Self::worker(security, &origin, &name),
+            (Identified::User { name, proof, mark }, None) => {
                 self.find_user(&origin, &name, proof, mark).await?
             }
-            (Claim::Local, _) => return Err(refuse("the caller has no rights at other nodes")),
+            (Identified::Local, _) => return Err(refuse("the caller has no rights at other nodes")),
         };
         Ok(Self { is_forwarded: true, ..caller })
     }

@@ -19,7 +19,7 @@ pub(crate) struct Lap {
 
 /// A node's reaction to a candidate's token.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Verdict {
+pub(crate) struct Reaction {
     /// Whether the node passes the token on.
     pub(crate) passes: bool,
     /// Whether the node sends its own token.
@@ -38,13 +38,13 @@ impl Lap {
     }
 
     /// Decides how to react to another candidate's token of this round.
-    pub(crate) fn evaluate<R>(&mut self, config: &Config<R>, candidate: NodeId) -> Verdict {
+    pub(crate) fn evaluate<R>(&mut self, config: &Config<R>, candidate: NodeId) -> Reaction {
         let verdict = match config.variant {
             Variant::ChangRoberts => {
                 let passes = candidate > config.node && Some(candidate) > self.best();
-                Verdict { passes, begins: !passes && self.sent.is_empty() }
+                Reaction { passes, begins: !passes && self.sent.is_empty() }
             }
-            Variant::LeLann => Verdict {
+            Variant::LeLann => Reaction {
                 passes: !self.sent.contains(&candidate),
                 begins: !self.sent.contains(&config.node),
             },
@@ -73,7 +73,7 @@ mod tests {
         config.variant = variant;
         let mut lap = Lap::new(Epoch(1));
         let evaluate = |candidate: &u64| {
-            let Verdict { passes, begins } = lap.evaluate(&config, NodeId(*candidate));
+            let Reaction { passes, begins } = lap.evaluate(&config, NodeId(*candidate));
             (passes, begins)
         };
         candidates.iter().map(evaluate).collect()

@@ -6,7 +6,7 @@ use synod_codec::{hash, hash_chained};
 
 use super::Mismatch;
 use super::reader::{Reader, unknown};
-use super::schema::{Note, Part, Schema, Shape, ShapeId, part_named};
+use super::schema::{Note, Member, Schema, Shape, ShapeId, part_named};
 use super::writer::{tag, zigzag};
 
 type Checked = Result<u64, Mismatch>;
@@ -101,13 +101,13 @@ fn tuple(schema: &Schema, items: &[ShapeId], input: &mut Reader<'_>) -> Checked 
     if input.has_item()? { other_length() } else { Ok(hashed) }
 }
 
-fn fields(schema: &Schema, fields: &[Part], input: &mut Reader<'_>) -> Checked {
+fn fields(schema: &Schema, fields: &[Member], input: &mut Reader<'_>) -> Checked {
     input.expect(&[tag::STRUCT], "a struct")?;
     let mut hashed = 0;
 
     // The `content` beside a `tag` is opaque, and only some variants require it.
     let is_required =
-        |field: &&Part| field.is_required && *schema.shape(field.shape) != Shape::Opaque;
+        |field: &&Member| field.is_required && *schema.shape(field.shape) != Shape::Opaque;
     let mut missing = Vec::from_iter(fields.iter().filter(is_required));
     while let Some(name) = input.name()? {
         let Some(field) = part_named(fields, name) else {

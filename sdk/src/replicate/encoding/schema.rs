@@ -64,13 +64,13 @@ pub(super) enum Shape {
     List(ShapeId),
     Map(ShapeId, ShapeId),
     Tuple(Vec<ShapeId>),
-    Struct(String, Vec<Part>),
-    Enum(String, Vec<Part>),
+    Struct(String, Vec<Member>),
+    Enum(String, Vec<Member>),
 }
 
 /// A field or a variant.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Part {
+pub(super) struct Member {
     /// The part's name and its aliases.
     pub(super) names: Vec<String>,
     pub(super) shape: ShapeId,
@@ -78,7 +78,7 @@ pub(super) struct Part {
     pub(super) is_required: bool,
 }
 
-impl Part {
+impl Member {
     pub(super) fn name(&self) -> &str {
         self.names.first().map_or("", String::as_str)
     }
@@ -93,7 +93,7 @@ impl Part {
 }
 
 /// The part that a written name selects. The writer's own name comes first, and wins over its aliases.
-pub(super) fn part_named<'a>(parts: &'a [Part], written: &str) -> Option<&'a Part> {
+pub(super) fn part_named<'a>(parts: &'a [Member], written: &str) -> Option<&'a Member> {
     written.split(ALIAS).find_map(|name| parts.iter().find(|part| part.is_named(name)))
 }
 
@@ -199,10 +199,10 @@ impl Comparison<'_> {
         &mut self,
         owner: &str,
         (kind, separator): (&str, &str),
-        new: &[Part],
-        old: &[Part],
+        new: &[Member],
+        old: &[Member],
     ) -> Result<(), Mismatch> {
-        let refused = |part: &Part, why| {
+        let refused = |part: &Member, why| {
             Mismatch::new(format!("the {kind} `{}` {why}", part.name())).within(|| owner)
         };
         for old in old {
@@ -213,7 +213,7 @@ impl Comparison<'_> {
                 .map_err(|error| error.within(|| format!("{owner}{separator}{}", part.name())))?;
         }
 
-        let is_new = |part: &&Part| !old.iter().any(|old| part.matches(old));
+        let is_new = |part: &&Member| !old.iter().any(|old| part.matches(old));
         match new.iter().filter(is_new).find(|part| part.is_required) {
             Some(part) => Err(refused(part, "is new, and has no default")),
             None => Ok(()),

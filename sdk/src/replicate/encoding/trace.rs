@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use synod_engine::Random;
 use synod_io::sync::lock;
 
-use super::schema::{Note, Part, Schema, Shape, ShapeId};
+use super::schema::{Note, Member, Schema, Shape, ShapeId};
 use super::{Mismatch, UNSUPPORTED};
 use filler::{Filler, Stop};
 use probe::{Names, Notes, Probe, Request};
@@ -190,8 +190,8 @@ impl Tracer {
         }
     }
 
-    fn parts(&mut self, path: &[usize], names: Names) -> Vec<Part> {
-        let mut parts: Vec<Part> = Vec::new();
+    fn parts(&mut self, path: &[usize], names: Names) -> Vec<Member> {
+        let mut parts: Vec<Member> = Vec::new();
         let mut previous = None;
         for (position, name) in names.iter().enumerate() {
             let (shape, identity) = self.visit([path, &[position]].concat());
@@ -199,7 +199,7 @@ impl Tracer {
             // Serde lists the aliases of a part next to its name.
             match parts.last_mut().filter(|_| identity.is_some() && identity == previous) {
                 Some(part) => part.names.push((*name).into()),
-                None => parts.push(Part { names: vec![(*name).into()], shape, is_required: false }),
+                None => parts.push(Member { names: vec![(*name).into()], shape, is_required: false }),
             }
             previous = identity;
         }

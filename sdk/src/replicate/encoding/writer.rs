@@ -8,7 +8,7 @@ use std::ptr;
 
 use serde::ser::{self, Serialize};
 
-use super::schema::{NO_SHAPE, Note, Part, Schema, Shape, ShapeId};
+use super::schema::{NO_SHAPE, Note, Member, Schema, Shape, ShapeId};
 use super::{Mismatch, NAMED};
 
 pub(super) mod tag {
@@ -46,7 +46,7 @@ type Written = Result<(), Mismatch>;
 pub(super) struct Writer<'a> {
     pub(super) out: Vec<u8>,
     /// The names that were written, each with the part whose aliases it had.
-    names: Vec<(&'a str, Option<&'a Part>)>,
+    names: Vec<(&'a str, Option<&'a Member>)>,
     schema: &'a Schema,
     /// The shape of the next value.
     next: ShapeId,
@@ -120,11 +120,11 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    pub(super) fn name(&mut self, name: &'a str, part: Option<&'a Part>) {
+    pub(super) fn name(&mut self, name: &'a str, part: Option<&'a Member>) {
         let part = part.filter(|part| part.names.len() > 1);
 
         // A name that exists at two addresses is merely written twice.
-        let is_it = |(known, of): &(&str, Option<&Part>)| {
+        let is_it = |(known, of): &(&str, Option<&Member>)| {
             ptr::eq(*known, name) && of.map(ptr::from_ref) == part.map(ptr::from_ref)
         };
         if let Some(position) = self.names.iter().position(is_it) {
@@ -146,7 +146,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    pub(super) fn variant(&mut self, name: &'a str, part: Option<&'a Part>) {
+    pub(super) fn variant(&mut self, name: &'a str, part: Option<&'a Member>) {
         self.out.push(tag::VARIANT);
         self.name(name, part);
     }
@@ -197,9 +197,9 @@ impl<'a> Writer<'a> {
 }
 
 /// The field or variant of this name, which is usually at `position`.
-fn find<'a>(shape: &'a Shape, position: usize, name: &str) -> Option<&'a Part> {
+fn find<'a>(shape: &'a Shape, position: usize, name: &str) -> Option<&'a Member> {
     let (Shape::Struct(_, parts) | Shape::Enum(_, parts)) = shape else { return None };
-    let is_it = |part: &&Part| part.names.iter().any(|own| own == name);
+    let is_it = |part: &&Member| part.names.iter().any(|own| own == name);
     parts.get(position).filter(is_it).or_else(|| parts.iter().find(is_it))
 }
 
@@ -229,7 +229,7 @@ impl<'a> Parts<'_, 'a> {
     }
 
     #[inline]
-    fn count_field(&mut self, name: &str) -> Option<&'a Part> {
+    fn count_field(&mut self, name: &str) -> Option<&'a Member> {
         let Shape::Struct(_, fields) = self.shape else { return None };
         let field = find(self.shape, self.count, name)?;
         if !ptr::eq(field, fields.as_ptr().wrapping_add(self.count)) {

@@ -54,7 +54,7 @@ enum Copied {
 }
 
 /// The result of comparing a key.
-enum Verdict {
+enum KeyMatch {
     Equal,
     /// The key has expired, or the source no longer has it.
     Gone,
@@ -62,7 +62,7 @@ enum Verdict {
     Different(&'static str),
 }
 
-impl Verdict {
+impl KeyMatch {
     const ABSENT: &str = "only in the source";
     const VALUE: &str = "the values differ";
 

@@ -11,12 +11,12 @@ use crate::coding::{Malformed, Reader, Writer};
 /// A response takes no further reply once it has this size. Its connection sends it, and goes on.
 pub(crate) const PIPELINE_BYTES: usize = 64 << 10;
 
-/// The names of the [parts](Part) that are no commands. No command of Redis has them.
+/// The names of the [parts](PipelineItem) that are no commands. No command of Redis has them.
 const REPLIES: &[u8] = b"+";
 const TRANSACTION: &[u8] = b"*";
 
 /// An element of a pipeline.
-pub(crate) enum Part<'a> {
+pub(crate) enum PipelineItem<'a> {
     Command,
     /// Replies that the gateway has made itself. They keep their place among the others.
     Replies(&'a [u8]),
@@ -27,7 +27,7 @@ pub(crate) enum Part<'a> {
     },
 }
 
-impl<'a> Part<'a> {
+impl<'a> PipelineItem<'a> {
     #[inline]
     pub(crate) fn of(args: &[&'a [u8]]) -> Self {
         match *args {
@@ -83,10 +83,10 @@ impl Commands {
     /// Calls `visit` with each of Redis's commands, also with those inside transactions.
     pub fn for_each(&self, visit: &mut dyn FnMut(&[&[u8]])) {
         self.visit(|args, _| {
-            match Part::of(args) {
-                Part::Command => visit(args),
-                Part::Replies(_) => {}
-                Part::Transaction { commands, .. } => commands.visit(|args, _| {
+            match PipelineItem::of(args) {
+                PipelineItem::Command => visit(args),
+                PipelineItem::Replies(_) => {}
+                PipelineItem::Transaction { commands, .. } => commands.visit(|args, _| {
                     visit(args);
                     true
                 }),

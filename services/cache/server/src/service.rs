@@ -3,7 +3,7 @@
 use synod_cache_core::{LINK_MARK, Map, MapDuties};
 use synod_engine::GroupId;
 use synod_error::ErrorMessage;
-use synod_net::{Claim, Port};
+use synod_net::{PortProtocol, Port};
 use synod_runtime::{AnySeed, Oneshot};
 use synod_service::{
     Attachment, Base, Front, Offline, OwnPort, Profile, Service, Startup, TableType,
@@ -19,7 +19,7 @@ pub(crate) const ELECTION_GROUP: GroupId = GroupId(12);
 
 /// Replication between the caches of two nodes, which is served only at the peer port.
 pub(crate) const REPLICATION: Port =
-    Port::Claimed(&Claim { ports: &[Port::Peer], starts: &[LINK_MARK], except: &[] });
+    Port::Claimed(&PortProtocol { ports: &[Port::Peer], starts: &[LINK_MARK], except: &[] });
 
 pub(crate) static PROFILE: Profile = Profile {
     table: Some(TableType::of::<CacheSettings>()),

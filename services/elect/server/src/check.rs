@@ -16,7 +16,7 @@ use crate::orphans;
 
 /// The judgement of a check's recent results.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Verdict {
+pub(crate) enum CheckState {
     /// The check has neither passed nor used up its time to do so.
     Pending,
     Passing,
@@ -25,7 +25,7 @@ pub(crate) enum Verdict {
 }
 
 /// A running check. Dropping it kills the check's processes.
-pub(crate) struct Check(watch::Receiver<Verdict>);
+pub(crate) struct Check(watch::Receiver<CheckState>);
 
 impl Check {
     /// Starts to run `script`. Failures within `grace` do not count until it has passed once.
@@ -36,8 +36,8 @@ impl Check {
 
         let interval = Duration::from_millis(settings.interval_ms);
         let grace_end = Instant::now() + grace;
-        let mut tally = Tally { verdict: Verdict::Pending, contrary: 0, count: settings.count };
-        let (sender, verdict) = watch::channel(Verdict::Pending);
+        let mut tally = Tally { verdict: CheckState::Pending, contrary: 0, count: settings.count };
+        let (sender, verdict) = watch::channel(CheckState::Pending);
         let script = script.to_owned();
         let no_result = message!("no result within {} ms", settings.interval_ms);
         synod_io::task::spawn(async move {
@@ -70,7 +70,7 @@ impl Check {
         Self(verdict)
     }
 
-    pub(crate) fn verdict(&self) -> Verdict {
+    pub(crate) fn verdict(&self) -> CheckState {
         self.0.borrow().clone()
     }
 }
@@ -106,7 +106,7 @@ async fn run_once(command: &mut Command, limit: Duration) -> Option<Result<(), E
 
 /// Counts results, so that a single outlier does not move the leadership.
 struct Tally {
-    verdict: Verdict,
+    verdict: CheckState,
     /// Number of consecutive results that contradict the verdict.
     contrary: u32,
     /// Number of contrary results that change the verdict.
@@ -116,14 +116,14 @@ struct Tally {
 impl Tally {
     fn record(&mut self, result: Result<(), ErrorMessage>, is_grace_over: bool) {
         let (is_contrary, needed) = match self.verdict {
-            Verdict::Pending => (result.is_ok() || is_grace_over, 1),
-            Verdict::Passing => (result.is_err(), self.count),
-            Verdict::Failing(_) => (result.is_ok(), self.count),
+            CheckState::Pending => (result.is_ok() || is_grace_over, 1),
+            CheckState::Passing => (result.is_err(), self.count),
+            CheckState::Failing(_) => (result.is_ok(), self.count),
         };
         self.contrary = if is_contrary { self.contrary + 1 } else { 0 };
         if self.contrary >= needed {
             self.contrary = 0;
-            self.verdict = result.map_or_else(Verdict::Failing, |()| Verdict::Passing);
+            self.verdict = result.map_or_else(CheckState::Failing, |()| CheckState::Passing);
         }
     }
 }
@@ -134,13 +134,13 @@ mod tests {
 
     #[test]
     fn only_consecutive_results_after_the_grace_period_change_the_verdict() {
-        let mut tally = Tally { verdict: Verdict::Pending, contrary: 0, count: 2 };
+        let mut tally = Tally { verdict: CheckState::Pending, contrary: 0, count: 2 };
         let verdicts = "--+-+--+-++".chars().map(|result| {
             tally.record(if result == '+' { Ok(()) } else { Err("".into()) }, false);
             match tally.verdict {
-                Verdict::Pending => '?',
-                Verdict::Passing => '+',
-                Verdict::Failing(_) => '-',
+                CheckState::Pending => '?',
+                CheckState::Passing => '+',
+                CheckState::Failing(_) => '-',
             }
         });
         assert_eq!(verdicts.collect::<String>(), "??++++----+");
@@ -151,7 +151,7 @@ mod tests {
         let settings = Checks { interval_ms: 20, ..Checks::default() };
         let mut check = Some(Check::start("sleep 600", &settings, 1, Duration::ZERO));
         changed(&mut check).await;
-        assert_eq!(check.unwrap().verdict(), Verdict::Failing("no result within 20 ms".into()));
+        assert_eq!(check.unwrap().verdict(), CheckState::Failing("no result within 20 ms".into()));
     }
 
     #[cfg(target_os = "linux")]

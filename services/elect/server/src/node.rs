@@ -19,7 +19,7 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use crate::campaign::LeaderStatus;
-use crate::check::{self, Check, Verdict};
+use crate::check::{self, Check, CheckState};
 use crate::command::{Duty, Ended, RunningCommand};
 use crate::config::{Config, Error};
 use crate::control::{NodeView, Server};
@@ -216,7 +216,7 @@ impl<'a, F: FnMut(Event)> Node<'a, F> {
     fn is_command_proven(&self) -> bool {
         let running = self.running.as_ref().filter(|running| !running.is_stopping());
         running.is_some_and(|running| match &self.command_check {
-            Some(check) => check.verdict() == Verdict::Passing,
+            Some(check) => check.verdict() == CheckState::Passing,
             None => !backoff::is_early(self.config, running.started.elapsed()),
         })
     }

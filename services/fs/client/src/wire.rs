@@ -142,7 +142,7 @@ pub enum Action {
 /// The result of a permission check.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
-pub enum Verdict {
+pub enum Authorization {
     /// The caller may do this.
     Allowed,
     /// The caller may do this, and may read and write all files.

@@ -210,7 +210,7 @@ pub enum ObjectAnswer {
     /// The entries, and whether more follow. A common prefix has no upload.
     Uploads(Vec<(String, Option<Upload>)>, bool),
     /// The upload, and its parts in the order of their numbers.
-    Upload(Upload, Vec<Part>),
+    Upload(Upload, Vec<StoredPart>),
     /// The key can get the object.
     Admits,
 }
@@ -263,7 +263,7 @@ pub struct Upload {
 /// A part of an upload.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct Part {
+pub struct StoredPart {
     /// The number that the client gave it.
     pub number: u16,
     /// The inode, which changes when the part is sent again.

@@ -6,7 +6,7 @@ use s3s::dto::{self, ChecksumAlgorithm, CompletedPart, ETag, Initiator};
 use s3s::{S3ErrorCode, S3Result, s3_error};
 use synod_fs_client::inode::InodeError;
 use synod_fs_client::objects::{
-    ACL, Attributes, Body, ETAG, Key, ObjectAnswer, ObjectOp, ObjectQuery, Part, SOURCE_MODE,
+    ACL, Attributes, Body, ETAG, Key, ObjectAnswer, ObjectOp, ObjectQuery, StoredPart, SOURCE_MODE,
     Upload,
 };
 use synod_rights::Kind;
@@ -61,7 +61,7 @@ fn copied_range(header: Option<&str>, size: u64) -> S3Result<Range<u64>> {
 }
 
 /// The stored parts that a completion names.
-fn choose<'a>(stored: &'a [Part], named: &[CompletedPart]) -> S3Result<Vec<&'a Part>> {
+fn choose<'a>(stored: &'a [StoredPart], named: &[CompletedPart]) -> S3Result<Vec<&'a StoredPart>> {
     if !named.is_sorted_by(|one, next| one.part_number < next.part_number) {
         return Err(s3_error!(InvalidPartOrder, "the parts must be in the order of their numbers"));
     }
@@ -71,7 +71,7 @@ fn choose<'a>(stored: &'a [Part], named: &[CompletedPart]) -> S3Result<Vec<&'a P
             .binary_search_by_key(&number, |part| part.number.into())
             .ok()
             .map(|index| &stored[index]);
-        let is_same = |part: &&Part| {
+        let is_same = |part: &&StoredPart| {
             let sum = Sums::of(&part.attributes).whole;
             named.e_tag.as_ref().is_some_and(|etag| etag.value() == etag_of(&part.attributes))
                 && claimed!(named)
@@ -85,7 +85,7 @@ fn choose<'a>(stored: &'a [Part], named: &[CompletedPart]) -> S3Result<Vec<&'a P
             )
         })
     };
-    let parts: Vec<&Part> = named.iter().map(find).collect::<S3Result<_>>()?;
+    let parts: Vec<&StoredPart> = named.iter().map(find).collect::<S3Result<_>>()?;
     match parts.iter().rev().skip(1).find(|part| part.size < MIN_PART_BYTES) {
         Some(part) => {
             Err(s3_error!(EntityTooSmall, "part {} is below 5 MiB, and not the last", part.number))
@@ -102,7 +102,7 @@ impl Gateway {
         key: &Key,
         id: &str,
         with_parts: bool,
-    ) -> S3Result<(Upload, Vec<Part>)> {
+    ) -> S3Result<(Upload, Vec<StoredPart>)> {
         call.requester.may_use(Kind::Write, key)?;
         match self.query(ObjectQuery::Upload(key.clone(), parse_id(id)?, with_parts)).await? {
             ObjectAnswer::Upload(upload, parts) => Ok((upload, parts)),
@@ -279,7 +279,7 @@ impl Gateway {
         }
 
         let value =
-            |part: &Part| Sums::of(&part.attributes).whole.map(|sum| sum.value).unwrap_or_default();
+            |part: &StoredPart| Sums::of(&part.attributes).whole.map(|sum| sum.value).unwrap_or_default();
         let values = Vec::from_iter(parts.iter().map(|part| (part.size, value(part))));
         let whole = Sums::of(&attributes).whole.map(|planned| planned.join(&values));
         if !claimed!(input)
@@ -332,7 +332,7 @@ impl Gateway {
         let _memory = self.reserve_listing(&call, synod_fs_client::objects::MAX_PAGE).await;
         let (upload, mut parts) = self.upload(&mut call, &key, &input.upload_id, true).await?;
         parts.retain(|part| Some(part.number.into()) > input.part_number_marker);
-        let describe = |part: &Part| {
+        let describe = |part: &StoredPart| {
             let listed = dto::Part {
                 part_number: Some(part.number.into()),
                 size: Some(part.size as i64),

@@ -16,7 +16,7 @@ use futures_util::FutureExt;
 use futures_util::future::OptionFuture;
 use hyper::upgrade::Upgraded;
 use synod_fs_client::wire::{
-    Connection, Declined, HELLO, IDLE, PROTOCOL, Request, TIMEOUT, Verdict, Welcome, within,
+    Connection, Declined, HELLO, IDLE, PROTOCOL, Request, TIMEOUT, Authorization, Welcome, within,
 };
 use synod_fs_namespace::chunks::{Fault, Handle, MAX_PIECE_BYTES, Stamp, WriteError};
 use synod_fs_namespace::disks::DiskQuery;
@@ -204,10 +204,10 @@ impl Node {
             request => (request, None),
         };
         match (self.authorize(from, &request, path).await?, request) {
-            (Verdict::Allowed | Verdict::Unrestricted, request) => {
+            (Authorization::Allowed | Authorization::Unrestricted, request) => {
                 self.answer(from, request, session, buffers, to).await
             }
-            (Verdict::Denied(why), _) => to.deny(&why).await,
+            (Authorization::Denied(why), _) => to.deny(&why).await,
             // The client's chunk or lease is outdated. After each of these answers it tries again.
             (_, Request::Read(..)) => to.send(&Err::<u64, _>(Fault::Busy)).await,
             (_, Request::Write(..)) => to.send(&Err::<u32, _>(WriteError::LeaseOver)).await,
@@ -220,14 +220,14 @@ impl Node {
         from: &Requester,
         request: &Request,
         path: Option<Path>,
-    ) -> io::Result<Verdict> {
+    ) -> io::Result<Authorization> {
         match (from, self.master.local()) {
             (Requester::Caller(caller), Some(master)) => {
                 Ok(master.authorize(caller, request, path).await)
             }
             (Requester::Caller(_), None) => Err(io::Error::other("a disk cannot check a caller")),
             // A disk only names the leader, which makes its own check.
-            (Requester::Visitor(_), _) if is_for_master(request) => Ok(Verdict::Allowed),
+            (Requester::Visitor(_), _) if is_for_master(request) => Ok(Authorization::Allowed),
             (Requester::Visitor(visitor), _) => visitor
                 .authorize(self.client.links(), request, path)
                 .await

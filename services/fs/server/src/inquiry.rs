@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use synod_engine::NodeId;
-use synod_fs_client::wire::{Action, Declined, Inquiry, Presented, Verdict};
+use synod_fs_client::wire::{Action, Declined, Inquiry, Presented, Authorization};
 use synod_http::{Caller, Origin, Unidentified};
 use synod_io::socket::own_uid;
 use synod_io::sync::lock;
@@ -98,7 +98,7 @@ impl Master {
         node: &Caller,
         Inquiry { caller: presented, revoked, action }: Inquiry,
         own_ip: IpAddr,
-    ) -> Result<Verdict, Declined> {
+    ) -> Result<Authorization, Declined> {
         let lacks_revocations =
             presented.certificate_name.is_some() && self.callers.is_outdated(revoked);
         let caller = match self.callers.identify(node, presented, own_ip).await {
@@ -106,7 +106,7 @@ impl Master {
             Err(Unidentified::NotYet) => {
                 return Err(Declined::Refused("this node has not loaded its users yet".into()));
             }
-            Err(denied) => return Ok(Verdict::Denied(denied.to_string())),
+            Err(denied) => return Ok(Authorization::Denied(denied.to_string())),
         };
         if lacks_revocations {
             let why = "the storage node has an older revocation list than the members, so it \
@@ -117,7 +117,7 @@ impl Master {
             Action::Connect if caller.is_stranger() => {
                 verdict(caller.may(Kind::Read.on(FS, Names::Any)))
             }
-            Action::Connect => Verdict::Allowed,
+            Action::Connect => Authorization::Allowed,
             Action::ReadMetrics => verdict(caller.may(Kind::Read.on(CLUSTER, Names::All))),
             Action::Send(within, encoded) => match synod_codec::decode(&encoded) {
                 Ok(request) => self.authorize(&caller, &request, within).await,
@@ -125,7 +125,7 @@ impl Master {
             },
             _ => return Err(Declined::Refused("the action is unknown".into())),
         };
-        let is_unrestricted = verdict == Verdict::Allowed && is_unrestricted(&caller);
-        Ok(if is_unrestricted { Verdict::Unrestricted } else { verdict })
+        let is_unrestricted = verdict == Authorization::Allowed && is_unrestricted(&caller);
+        Ok(if is_unrestricted { Authorization::Unrestricted } else { verdict })
     }
 }

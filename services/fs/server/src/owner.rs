@@ -21,7 +21,7 @@ pub(crate) struct Owner {
 
 /// The right of a node to a chunk directory.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Claim {
+pub(crate) enum Ownership {
     /// The directory has no chunks, or those of this cluster.
     Certain,
     /// Only the cluster id differs, as after a `synod recover` that did not update the file, or the
@@ -69,19 +69,19 @@ impl Owner {
     }
 
     /// Decides whether this node may use the chunks in `dir`. Changes nothing.
-    pub(crate) fn claim(self, dir: &Path, node_dir: &Path) -> io::Result<Claim> {
+    pub(crate) fn claim(self, dir: &Path, node_dir: &Path) -> io::Result<Ownership> {
         let found = match Self::read(dir)? {
-            Some(found) if found.cluster == self.cluster => return Ok(Claim::Certain),
-            None if self.is_damaged_in(dir) => return Ok(Claim::Certain),
+            Some(found) if found.cluster == self.cluster => return Ok(Ownership::Certain),
+            None if self.is_damaged_in(dir) => return Ok(Ownership::Certain),
             // The file has no checksum, and ids that an operator has chosen may differ in one bit.
-            Some(_) if self.is_damaged_in(dir) => return Ok(Claim::Unproven),
+            Some(_) if self.is_damaged_in(dir) => return Ok(Ownership::Unproven),
             Some(found) if found.node == self.node && node_dir.join("log").exists() => {
-                return Ok(Claim::Unproven);
+                return Ok(Ownership::Unproven);
             }
             Some(found) => found.to_string(),
             // The file may be damaged in more than one bit.
             None if dir.join(FILE).exists() && node_dir.join("log").exists() => {
-                return Ok(Claim::Unproven);
+                return Ok(Ownership::Unproven);
             }
             None => "an unknown cluster".into(),
         };
@@ -115,7 +115,7 @@ mod tests {
             fs::write(dir.join(FILE), damaged).unwrap();
             let is_foreign =
                 Owner::read(dir).unwrap().is_some_and(|found| found.cluster != owner.cluster);
-            assert_eq!(owner.claim(dir, dir).unwrap() == Claim::Unproven, is_foreign, "bit {bit}");
+            assert_eq!(owner.claim(dir, dir).unwrap() == Ownership::Unproven, is_foreign, "bit {bit}");
             owner.write(dir).unwrap();
             assert_eq!(fs::read(dir.join(FILE)).unwrap(), text, "bit {bit}");
         }

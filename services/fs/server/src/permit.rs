@@ -8,7 +8,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use synod_fs_client::wire::{Request, Verdict};
+use synod_fs_client::wire::{Request, Authorization};
 use synod_fs_namespace::disks::DiskQuery;
 use synod_fs_namespace::inode::{InodeQuery, Name, Op, ReservationId, Right};
 use synod_fs_namespace::{Change, Command, InodeId, Namespace, Path, Query};
@@ -22,8 +22,8 @@ pub(crate) const FS: &str = "fs";
 /// Finds the path by which the rights to an inode are checked.
 type Locate<'a> = &'a dyn Fn(InodeId) -> Path;
 
-pub(crate) fn verdict(check: Result<(), Denial>) -> Verdict {
-    check.map_or_else(|denial| Verdict::Denied(denial.to_string()), |()| Verdict::Allowed)
+pub(crate) fn verdict(check: Result<(), Denial>) -> Authorization {
+    check.map_or_else(|denial| Authorization::Denied(denial.to_string()), |()| Authorization::Allowed)
 }
 
 fn has_all(caller: &Caller, kind: Kind) -> bool {
@@ -79,7 +79,7 @@ impl Master {
         caller: &Caller,
         request: &Request,
         within: Option<Path>,
-    ) -> Verdict {
+    ) -> Authorization {
         if let Some(verdict) = self.authorize_backup(caller, request).await {
             return verdict;
         }
@@ -93,11 +93,11 @@ impl Master {
         // Writing under an unchecked lease can copy any chunk, so it also needs read access to
         // everything.
         if has_all(caller, kind) && has_all(caller, Kind::Read) {
-            return Verdict::Allowed;
+            return Authorization::Allowed;
         }
         let path = within.unwrap_or_else(Path::root);
         let Some(paths) = self.locate(caller, Vec::from_iter(path.inode())).await else {
-            return Verdict::Outdated;
+            return Authorization::Outdated;
         };
         if let Err(denial) = may(caller, kind, paths.values().next().unwrap_or(&path)) {
             return verdict(Err(denial));
@@ -108,13 +108,13 @@ impl Master {
         };
         // This copy may be behind the one that the client has asked.
         if look().await {
-            return Verdict::Allowed;
+            return Authorization::Allowed;
         }
         let is_current = self.catch_up().await.is_ok();
         match request {
-            _ if is_current && look().await => Verdict::Allowed,
-            Request::Read(..) | Request::Write(..) => Verdict::Outdated,
-            _ if !is_current => Verdict::Outdated,
+            _ if is_current && look().await => Authorization::Allowed,
+            Request::Read(..) | Request::Write(..) => Authorization::Outdated,
+            _ if !is_current => Authorization::Outdated,
             _ => verdict(Err(
                 caller.deny(format!("the file is not at {:?} any more", path.as_str()))
             )),
@@ -122,7 +122,7 @@ impl Master {
     }
 
     /// Checks a request that names inodes by their paths or by their numbers.
-    async fn authorize_names(&self, caller: &Caller, request: &Request) -> Verdict {
+    async fn authorize_names(&self, caller: &Caller, request: &Request) -> Authorization {
         // The rights to the whole file system cover every inode, and need no lookup.
         let numbers = if has_all(caller, Kind::Admin) {
             Vec::new()
@@ -130,7 +130,7 @@ impl Master {
             numbers_in(request, !is_unrestricted(caller))
         };
         let Some(paths) = self.locate(caller, numbers).await else {
-            return Verdict::Outdated;
+            return Authorization::Outdated;
         };
         if let Err(denial) =
             authorize_by(caller, request, &|id| paths.get(&id).cloned().unwrap_or_else(Path::root))
@@ -149,10 +149,10 @@ impl Master {
                     return verdict(may(caller, Kind::Admin, path));
                 }
                 Some(_) => {}
-                None => return Verdict::Outdated,
+                None => return Authorization::Outdated,
             }
         }
-        Verdict::Allowed
+        Authorization::Allowed
     }
 
     /// For each inode, the path at which the caller has the most rights. That is the root if it has

@@ -28,7 +28,7 @@ use crate::damage::{self, DamageLog};
 use crate::directory::ChunkDirectory;
 use crate::founding::{self, Provenance};
 use crate::journal::{self, JournalFile};
-use crate::owner::{self, Claim, Owner};
+use crate::owner::{self, Ownership, Owner};
 use crate::space::{Allowance, HEADER_BYTES, Space};
 
 /// The reserve of a store that is given neither the node's nor one in `fs.toml`.
@@ -39,7 +39,7 @@ const LOCKS: usize = 1_021;
 /// The replicas of one chunk server.
 pub(crate) struct Store {
     directory: ChunkDirectory,
-    /// Set while the [`Claim`] of this owner is unproven. No replica is served or changed meanwhile.
+    /// Set while the [`Ownership`] of this owner is unproven. No replica is served or changed meanwhile.
     unproven: Mutex<Option<Owner>>,
     /// Returns the founding of the server's cluster, which may get its id while the server runs.
     pub(crate) founding: Arc<dyn Fn() -> Option<FoundingId> + Send + Sync>,
@@ -76,11 +76,11 @@ fn list(dir: &Path, extension: &str) -> io::Result<impl Iterator<Item = io::Resu
     Ok(fs::read_dir(dir)?.filter_map(move |entry| entry.map(handle).transpose()))
 }
 
-fn claim(config: &Config, owner: Owner) -> io::Result<Claim> {
+fn claim(config: &Config, owner: Owner) -> io::Result<Ownership> {
     match list(&config.dir, "chunk").and_then(|mut chunks| chunks.next().transpose()) {
         Ok(Some(_)) => owner.claim(&config.dir, &config.node_dir),
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        Ok(None) | Err(_) => Ok(Claim::Certain),
+        Ok(None) | Err(_) => Ok(Ownership::Certain),
     }
 }
 
@@ -135,7 +135,7 @@ impl Store {
     fn load(config: &Config, owner: Owner) -> io::Result<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(&config.dir)?;
         let store = Self::lock(config)?;
-        let is_certain = claim(config, owner)? == Claim::Certain;
+        let is_certain = claim(config, owner)? == Ownership::Certain;
         store.free_if_unused(owner.cluster)?;
         store.take_over(is_certain.then_some(owner))?;
         *lock(&store.unproven) = (!is_certain).then_some(owner);

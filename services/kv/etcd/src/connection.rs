@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use crate::call::{Api, Call, Peer};
-use crate::http2::{self, Fields, Part, RequestBody};
+use crate::http2::{self, Fields, ResponsePiece, RequestBody};
 use crate::limits::CALL_BYTES;
 use crate::listeners::Offer;
 use crate::{gateway, grpc};
@@ -99,7 +99,7 @@ impl http2::Service for &Connection {
 }
 
 impl http2::Response for Http2Response {
-    fn poll_part(&mut self, context: &mut Context<'_>) -> Poll<Part> {
+    fn poll_part(&mut self, context: &mut Context<'_>) -> Poll<ResponsePiece> {
         match self {
             Self::Grpc(response) => response.poll_part(context),
             Self::Other(response) => response.poll_part(context),

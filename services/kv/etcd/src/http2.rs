@@ -62,11 +62,11 @@ pub(crate) trait Service {
 
 /// A response in progress. It is polled only while its earlier data has been sent.
 pub(crate) trait Response {
-    fn poll_part(&mut self, context: &mut Context<'_>) -> Poll<Part>;
+    fn poll_part(&mut self, context: &mut Context<'_>) -> Poll<ResponsePiece>;
 }
 
 /// The next part of a response. Headers are encoded with [`put_field`].
-pub(crate) enum Part {
+pub(crate) enum ResponsePiece {
     Head(Bytes),
     /// Data that already counts towards the connection's buffers.
     Counted(Bytes),

@@ -3,7 +3,7 @@
 use synod_cluster::config::{AUTH, Member, Node, STORE};
 use synod_engine::NodeId;
 use synod_error::ErrorMessage;
-use synod_net::{Claim, Port};
+use synod_net::{PortProtocol, Port};
 use synod_runtime::AnySeed;
 use synod_service::{Attachment, Base, Front, Profile, Service, Startup};
 
@@ -12,7 +12,7 @@ use crate::{Config, MemberInfo, Options, Server, capacity, metrics};
 
 /// HTTP/2, and HTTP/1 that starts with one of etcd's routes. At the HTTP port, `/readyz` is the
 /// node's own. The claim decides whose slot a connection takes; `gateway::routing` routes its requests.
-pub(crate) static CLAIM: Claim = Claim {
+pub(crate) static CLAIM: PortProtocol = PortProtocol {
     ports: &[Port::Client, Port::Http, Port::Peer],
     starts: &[
         "PRI * HTTP/2",

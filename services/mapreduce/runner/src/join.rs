@@ -24,14 +24,14 @@ type Unended = BTreeSet<PathBuf>;
 
 /// A file of the result, on this machine or in synod's file system.
 #[derive(Clone)]
-pub(crate) struct Part {
+pub(crate) struct JoinedFile {
     pub(crate) path: PathBuf,
     pub(crate) bytes: u64,
 }
 
 /// The files to move into the output folder, each with its name there. `outputs` are those of the
 /// last phase, by task number. They are not changed, so an interrupted caller can start again.
-pub(crate) fn files(plan: &Plan, outputs: &[Part]) -> io::Result<Vec<(Part, String)>> {
+pub(crate) fn files(plan: &Plan, outputs: &[JoinedFile]) -> io::Result<Vec<(JoinedFile, String)>> {
     let header = repeated_header(plan);
     // Every file must start with the header, and `cat` must print it once.
     let count = outputs.len().min(if header.is_empty() { MAX_FILES } else { 1 });
@@ -55,7 +55,7 @@ pub(crate) fn files(plan: &Plan, outputs: &[Part]) -> io::Result<Vec<(Part, Stri
         })?,
         None => outputs.to_vec(),
     };
-    let named = |(part, number): (Part, u32)| {
+    let named = |(part, number): (JoinedFile, u32)| {
         plan.spec.part_name(number, part.bytes).map(|name| (part, name))
     };
     Ok(files.into_iter().zip(0..).filter_map(named).collect())
@@ -82,7 +82,7 @@ fn repeated_header(plan: &Plan) -> Vec<u8> {
 }
 
 /// Examines the outputs of programs. `None` if one is binary data, to which no line end can be added.
-fn unended(groups: &[&[Part]]) -> io::Result<Option<Unended>> {
+fn unended(groups: &[&[JoinedFile]]) -> io::Result<Option<Unended>> {
     let mut unended = Unended::new();
     let followed = groups.iter().flat_map(|group| &group[..group.len() - 1]);
     for part in followed.filter(|part| part.bytes > 0) {
@@ -106,7 +106,7 @@ fn unended(groups: &[&[Part]]) -> io::Result<Option<Unended>> {
 }
 
 /// Writes the outputs into one file beside them, with the header once.
-fn join(group: &[Part], header: &[u8], unended: &Unended) -> io::Result<Part> {
+fn join(group: &[JoinedFile], header: &[u8], unended: &Unended) -> io::Result<JoinedFile> {
     if let [only] = group {
         return Ok(only.clone());
     }
@@ -131,11 +131,11 @@ fn join(group: &[Part], header: &[u8], unended: &Unended) -> io::Result<Part> {
     if store::find(&path)?.is_some_and(|entry| entry.bytes != bytes) {
         return Err(io::Error::other("an output does not have the size that its task wrote"));
     }
-    Ok(Part { path, bytes })
+    Ok(JoinedFile { path, bytes })
 }
 
 /// The bytes to add after an output.
-fn line_end(part: &Part, unended: &Unended) -> &'static [u8] {
+fn line_end(part: &JoinedFile, unended: &Unended) -> &'static [u8] {
     if unended.contains(&part.path) { b"\n" } else { b"" }
 }
 
@@ -148,7 +148,7 @@ fn after<R: Read>(header: &[u8], mut output: R) -> io::Result<R> {
 
 /// Reads outputs without their headers. Only one is open at a time.
 struct Bodies<'a> {
-    parts: std::slice::Iter<'a, Part>,
+    parts: std::slice::Iter<'a, JoinedFile>,
     header: &'a [u8],
     unended: &'a Unended,
     current: Box<dyn Read + Send>,
@@ -178,7 +178,7 @@ mod tests {
         let part = |name: &str, text: &str| {
             let path = folder.path().join(name);
             std::fs::write(&path, text).unwrap();
-            Part { path, bytes: text.len() as u64 }
+            JoinedFile { path, bytes: text.len() as u64 }
         };
         let group = [part("0", "a"), part("1", ""), part("2", "b\n"), part("3", "c\n")];
         let found = unended(&[&group]).unwrap().unwrap();

@@ -2,7 +2,7 @@
 //! every node knows them, also while there is no master.
 //!
 //! An address is no identity: a copy of the registry may be of any age, and the port may have gone to
-//! another app. The user of a [`Target`] therefore asks the agent there to confirm its [`Claim`], and
+//! another app. The user of a [`Target`] therefore asks the agent there to confirm its [`PortBinding`], and
 //! uses the answer for [`LEASE_MS`]. That agent gives the port to no other app for [`REST_MS`] after the
 //! task has ended. Neither step needs a master, or clocks that agree.
 //!
@@ -32,7 +32,7 @@ pub const REST_MS: u64 = 15_000;
 
 /// The statement that a port of a machine belongs to an app.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub struct Claim {
+pub struct PortBinding {
     cluster: Option<u64>,
     /// The app.
     pub app: AppName,
@@ -48,7 +48,7 @@ pub enum Key {
     /// The secret of the agent, which covers all its apps. Only nodes and agents get it.
     Agent(Text),
     /// The key of one claim, which is derived from that secret.
-    Claim([u8; 32]),
+    PortBinding([u8; 32]),
 }
 
 /// The address of an instance.
@@ -59,7 +59,7 @@ pub struct Target {
     /// The port at which the agent confirms the claim. With `None`, the address is used unconfirmed.
     pub confirm_port: Option<u16>,
     /// The app and the task's port.
-    pub claim: Claim,
+    pub claim: PortBinding,
     /// The key to the agent's answers.
     pub key: Key,
     /// Whether each connection must begin with the header of the PROXY protocol.
@@ -71,7 +71,7 @@ impl Target {
     /// An address that nobody confirms.
     #[must_use]
     pub fn unconfirmed(host: Text, port: u16) -> Self {
-        let claim = Claim { cluster: None, app: "".into(), port, fixed_port: None };
+        let claim = PortBinding { cluster: None, app: "".into(), port, fixed_port: None };
         Self { host, confirm_port: None, claim, key: Key::Agent("".into()), proxy_protocol: false }
     }
 }
@@ -114,16 +114,16 @@ pub struct Holders {
 impl Holders {
     /// The true claim about these ports, if there is one. `table` has the agent's own routes.
     #[must_use]
-    pub fn claim(&self, port: u16, fixed_port: Option<u16>, table: &Table) -> Option<Claim> {
+    pub fn claim(&self, port: u16, fixed_port: Option<u16>, table: &Table) -> Option<PortBinding> {
         let app = self.apps.get(&port.into())?;
         let is_routed = |port| table.get(&port).is_some_and(|(routed, _)| routed == app);
-        let claim = Claim { cluster: self.cluster, app: app.clone(), port, fixed_port };
+        let claim = PortBinding { cluster: self.cluster, app: app.clone(), port, fixed_port };
         fixed_port.is_none_or(is_routed).then_some(claim)
     }
 
     /// Whether the agent confirms a claim.
     #[must_use]
-    pub fn confirms(&self, claim: &Claim, table: &Table) -> bool {
+    pub fn confirms(&self, claim: &PortBinding, table: &Table) -> bool {
         self.confirms_all || self.claim(claim.port, claim.fixed_port, table).as_ref() == Some(claim)
     }
 }
@@ -176,7 +176,7 @@ impl Registry {
     fn target(&self, agent: &AgentId, task: &Task) -> Option<Target> {
         let agent = self.agents.get(agent).filter(|agent| agent.standing == Standing::Admitted)?;
         let port = task.resources.ports().next()?.try_into().ok()?;
-        let claim = Claim { cluster: self.cluster, app: task.app()?, port, fixed_port: None };
+        let claim = PortBinding { cluster: self.cluster, app: task.app()?, port, fixed_port: None };
         let secret = agent.info.attributes.get(SECRET_ATTRIBUTE).cloned().unwrap_or_default();
         Some(Target {
             host: agent.info.hostname.clone(),
@@ -207,7 +207,7 @@ impl Registry {
 
     /// The hosts and claims of an app that the master confirms in place of a silent agent.
     #[must_use]
-    pub fn vouched_claims(&self, app: &App) -> Vec<(Text, Claim)> {
+    pub fn vouched_claims(&self, app: &App) -> Vec<(Text, PortBinding)> {
         let mut hosts = BTreeMap::<_, Vec<_>>::new();
         for agent in self.agents.values().filter(|agent| agent.standing == Standing::Admitted) {
             hosts.entry(&agent.info.hostname).or_default().push(&agent.info.resources);

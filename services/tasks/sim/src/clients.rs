@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use synod_tasks_core::BUILT_IN;
-use synod_tasks_core::routes::{Claim, Validity};
+use synod_tasks_core::routes::{PortBinding, Validity};
 
 use crate::checker::require;
 use crate::node::Request;
@@ -21,7 +21,7 @@ const CACHED_MS: u64 = 2_000;
 #[derive(Default)]
 pub(crate) struct Clients {
     /// Every claim that a route has had, with the start of its last confirmed question.
-    claims: BTreeMap<Claim, Option<u64>>,
+    claims: BTreeMap<PortBinding, Option<u64>>,
     asked_ms: u64,
 }
 
@@ -67,7 +67,7 @@ impl Host<'_, '_> {
         }
         machine.clients.asked_ms = now_ms;
         let claims: Vec<_> = machine.clients.claims.keys().cloned().collect();
-        let is_misleading = |claim: &Claim| {
+        let is_misleading = |claim: &PortBinding| {
             let mut others = machine.running().filter(|task| *task.name != *claim.app);
             others.any(|task| task.resources.ports().any(|port| port == u32::from(claim.port)))
         };
@@ -78,7 +78,7 @@ impl Host<'_, '_> {
     }
 
     /// Handles the agent's answer. Denials are lost.
-    pub(crate) fn note_confirmed(&mut self, number: usize, claims: Vec<Claim>, asked_ms: u64) {
+    pub(crate) fn note_confirmed(&mut self, number: usize, claims: Vec<PortBinding>, asked_ms: u64) {
         let known = &mut self.world.machines[number].clients.claims;
         known.extend(claims.into_iter().map(|claim| (claim, Some(asked_ms))));
     }

@@ -18,7 +18,7 @@ use synod_engine::{
     Without,
 };
 use synod_tasks_core::agent::{self, Agent, Effect};
-use synod_tasks_core::routes::{Claim, Table};
+use synod_tasks_core::routes::{PortBinding, Table};
 use synod_tasks_core::{AgentId, AgentInfo, Link, master};
 
 const AGENT_TICK: Duration = Duration::from_millis(200);
@@ -68,7 +68,7 @@ pub(crate) enum Request {
     Reconnect,
     /// Asks the agent, whose routes are `table`, which of these claims it confirms.
     Confirm {
-        claims: Vec<Claim>,
+        claims: Vec<PortBinding>,
         table: Arc<Table>,
         asked_ms: u64,
     },
@@ -82,7 +82,7 @@ pub(crate) enum Event {
     /// An effect of the agent on its executors.
     Agent(AgentId, Effect),
     /// The claims that the agent has confirmed, and the time of the question.
-    Confirmed(Vec<Claim>, u64),
+    Confirmed(Vec<PortBinding>, u64),
 }
 
 macro_rules! display_as_debug {

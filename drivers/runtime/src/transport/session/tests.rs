@@ -143,7 +143,7 @@ async fn nothing_from_before_a_reset_arrives_after_it() {
     synod_codec::encode(&forwarded, &mut message);
 
     // The reset follows a whole message and an unfinished one.
-    let mut lane = lane::Lane::default();
+    let mut lane = lane::FrameLane::default();
     pieces::push(&mut lane, GroupId(0), &message);
     lane.push_frame(kind::PIECE, 0, |out| out.extend([99, 0, 0, 0, 7]));
     lane.push_frame(kind::RESET, 0, |_| {});

@@ -8,7 +8,7 @@ use synod_cache_keyspace::formats::dump::{self, Value};
 use super::lifetime::Lifetime;
 use super::link::{Error, Link, MAX_REPLY_BYTES, Pipeline, REPLY_BYTES, Replies, Result};
 use super::pieces::MAX_VALUE_BYTES;
-use super::{Copied, Verdict, groups};
+use super::{Copied, KeyMatch, groups};
 
 /// The number of keys in one `MGET`. The durable mode runs a command twice if its reply is large.
 const MGET_KEYS: usize = 64;
@@ -160,7 +160,7 @@ pub(super) async fn compare(
     target: &mut Link<'_>,
     keys: &[&[u8]],
     limits: Limits,
-) -> Result<Vec<Option<Verdict>>> {
+) -> Result<Vec<Option<KeyMatch>>> {
     let has_counters = groups::have_counters(source.server, target.server);
     let (Some(originals), Some(copies)) =
         tokio::try_join!(Fetched::read(source, keys, limits), Fetched::read(target, keys, limits))?
@@ -170,15 +170,15 @@ pub(super) async fn compare(
     let verdicts =
         originals.iter().zip(copies.iter()).map(|((lifetime, original), (copy_lifetime, copy))| {
             let difference = match (original, copy) {
-                (Content::Missing, _) => return Some(Verdict::Gone),
+                (Content::Missing, _) => return Some(KeyMatch::Gone),
                 (Content::Text(text), Content::Text(other)) => {
-                    (text != other).then_some(Verdict::VALUE)
+                    (text != other).then_some(KeyMatch::VALUE)
                 }
                 // `pieces.rs` knows which keys were left out on purpose.
-                (_, Content::Missing) => original.decode(limits).map(|_| Some(Verdict::ABSENT))?,
+                (_, Content::Missing) => original.decode(limits).map(|_| Some(KeyMatch::ABSENT))?,
                 _ => difference(original.decode(limits)?, copy.decode(limits)?, has_counters),
             };
-            Some(Verdict::of(difference, lifetime, copy_lifetime))
+            Some(KeyMatch::of(difference, lifetime, copy_lifetime))
         });
     Ok(verdicts.collect())
 }
@@ -199,6 +199,6 @@ fn difference(mut original: Value, mut copy: Value, has_counters: bool) -> Optio
         (Value::Stream(original), Value::Stream(copy)) if original.entries == copy.entries => {
             groups::difference(original, copy, has_counters)
         }
-        (original, copy) => (original != copy).then_some(Verdict::VALUE),
+        (original, copy) => (original != copy).then_some(KeyMatch::VALUE),
     }
 }

@@ -10,7 +10,7 @@ use super::batch::Limits;
 use super::link::{Error, Link, Result, strings};
 use super::report::{Finding, shown};
 use super::server::Server;
-use super::{Copied, Move, Verdict, batch, survey};
+use super::{Copied, Move, KeyMatch, batch, survey};
 
 /// The number of pages that are in work at once, each on its own connections. One side then works
 /// while the other does, and the target's writes share commits.
@@ -160,10 +160,10 @@ impl<'a> Move<'a> {
         let note =
             |finding, key, why: &str| lock(&self.report).note_key(finding, database, key, why);
         let count = |key, verdict| match verdict {
-            Verdict::Equal => lock(&self.report).equal += 1,
-            Verdict::Gone => {}
-            Verdict::LeftOut(why) => note(Finding::LeftOut, key, &format!("the key {why}")),
-            Verdict::Different(why) => note(Finding::Different, key, why),
+            KeyMatch::Equal => lock(&self.report).equal += 1,
+            KeyMatch::Gone => {}
+            KeyMatch::LeftOut(why) => note(Finding::LeftOut, key, &format!("the key {why}")),
+            KeyMatch::Different(why) => note(Finding::Different, key, why),
         };
         let (batches, mut rest) = lock(&self.survey).divide(database, keys);
         for keys in batches {
@@ -172,7 +172,7 @@ impl<'a> Move<'a> {
             {
                 match verdict {
                     // Only the comparison in pieces allows for fields that have expired.
-                    Some(Verdict::Different(_)) if self.may_lose_fields(source.server) => {
+                    Some(KeyMatch::Different(_)) if self.may_lose_fields(source.server) => {
                         rest.push(key);
                     }
                     Some(verdict) => count(key, verdict),

@@ -11,7 +11,7 @@ use super::groups::{self, id_text, parse_id};
 use super::lifetime::Lifetime;
 use super::link::{Error, Link, MAX_REPLY_BYTES, Pipeline, REPLY_BYTES, Result, strings, text};
 use super::report::Gap;
-use super::{Copied, Move, Verdict};
+use super::{Copied, Move, KeyMatch};
 
 /// The limits of synod.
 pub(super) const MAX_KEY_BYTES: usize = (16 << 20) - 1;
@@ -403,11 +403,11 @@ impl Move<'_> {
         source: &mut Link<'_>,
         target: &mut Link<'_>,
         key: &[u8],
-    ) -> Result<Verdict> {
+    ) -> Result<KeyMatch> {
         let lifetimes = (lifetime(source, key).await?, lifetime(target, key).await?);
         let difference = match (self.source_shape(source, key).await?, shape(target, key).await?) {
-            (Shape::Missing, _) => return Ok(Verdict::Gone),
-            (Shape::Unfit(gap, why), _) if self.accepts(gap) => return Ok(Verdict::LeftOut(why)),
+            (Shape::Missing, _) => return Ok(KeyMatch::Gone),
+            (Shape::Unfit(gap, why), _) if self.accepts(gap) => return Ok(KeyMatch::LeftOut(why)),
             // The copy keeps the fields that have expired since, and `HLEN` may count expired ones.
             (
                 Shape::Known(Kind::Hash, length),
@@ -422,20 +422,20 @@ impl Move<'_> {
                     self.difference(Reader::new(key, Kind::Hash, length), source, target).await;
                 found.map(|found| found.or(self.options.compare.then_some(surplus)))
             }
-            (_, Shape::Missing) => Ok(Some(Verdict::ABSENT)),
+            (_, Shape::Missing) => Ok(Some(KeyMatch::ABSENT)),
             (Shape::Known(kind, length), copy) if copy == Shape::Known(kind, length) => {
                 self.difference(Reader::new(key, kind, length), source, target).await
             }
-            _ => Ok(Some(Verdict::VALUE)),
+            _ => Ok(Some(KeyMatch::VALUE)),
         };
         match difference {
             // The key may have expired between two pieces.
             Ok(Some(_)) | Err(Error::Refused(_))
                 if lifetimes.0.is_over() && lifetimes.1.is_over() =>
             {
-                Ok(Verdict::Gone)
+                Ok(KeyMatch::Gone)
             }
-            difference => Ok(Verdict::of(difference?, lifetimes.0, lifetimes.1)),
+            difference => Ok(KeyMatch::of(difference?, lifetimes.0, lifetimes.1)),
         }
     }
 
@@ -450,7 +450,7 @@ impl Move<'_> {
         let mut progress = Progress::new("compare", "bytes of a large key");
         while let Some(piece) = self.next_piece(&mut reader, source).await? {
             if !piece.is_in(target, key, kind).await? {
-                return Ok(Some(Verdict::VALUE));
+                return Ok(Some(KeyMatch::VALUE));
             }
             progress.advance(piece.reply.len());
         }

@@ -15,7 +15,7 @@ use super::run::{Need, Run};
 use super::transactions::run_watched;
 use super::{Context, Leader};
 use crate::driver::{LinkId, Output};
-use crate::message::{Commands, Down, PIPELINE_BYTES, Part, Request, Response};
+use crate::message::{Commands, Down, PIPELINE_BYTES, PipelineItem, Request, Response};
 
 /// Time for which a rest is remembered. It may never come: its client may leave, or its node may
 /// answer it. A later one is confirmed and run like a new pipeline.
@@ -63,21 +63,21 @@ impl Rests {
 impl Run<'_> {
     fn part(
         &mut self,
-        part: Part<'_>,
+        part: PipelineItem<'_>,
         args: &[&[u8]],
         bounds: Bounds,
         scripts: &mut Scripts,
         reply: &mut Reply<'_>,
     ) -> Result<Option<Blocked>, Need> {
         match part {
-            Part::Command => {
+            PipelineItem::Command => {
                 self.bounded(bounds, reply, |run, reply| run.alone(args, Some(scripts), reply))
             }
-            Part::Replies(replies) => {
+            PipelineItem::Replies(replies) => {
                 reply.raw(replies);
                 Ok(None)
             }
-            Part::Transaction { watches, commands } => {
+            PipelineItem::Transaction { watches, commands } => {
                 run_watched(self, &commands, watches, bounds, scripts, reply).map(|()| None)
             }
         }
@@ -111,7 +111,7 @@ impl Leader {
             let start = self.open.records.len();
             let replied_bytes = response.replies.len();
             let known = std::mem::take(kept);
-            let part = if known.is_empty() { Part::of(args) } else { Part::Replies(&known) };
+            let part = if known.is_empty() { PipelineItem::of(args) } else { PipelineItem::Replies(&known) };
             let may_be_read = part.may_be_read(args);
 
             let reply = &mut Reply::new(&mut response.replies, request.protocol);

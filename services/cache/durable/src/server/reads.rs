@@ -15,7 +15,7 @@ use crate::clock::Clock;
 use crate::config::Config;
 use crate::driver::{Output, Ticket};
 use crate::leader::parse_database;
-use crate::message::{PIPELINE_BYTES, Part, Request, Response};
+use crate::message::{PIPELINE_BYTES, PipelineItem, Request, Response};
 use crate::record::BatchId;
 use crate::state::State;
 
@@ -105,15 +105,15 @@ struct Pass<'a> {
 impl Pass<'_> {
     /// Whether this node can answer the next part of the pipeline. A `SELECT` takes effect here.
     fn admit(&mut self, args: &[&[u8]]) -> bool {
-        match Part::of(args) {
-            Part::Replies(_) => true,
+        match PipelineItem::of(args) {
+            PipelineItem::Replies(_) => true,
             // The leader has the watches.
-            Part::Transaction { watches, commands } => {
+            PipelineItem::Transaction { watches, commands } => {
                 let mut is_admitted = watches == 0;
                 commands.for_each(&mut |args| is_admitted &= self.can_read(args));
                 is_admitted
             }
-            Part::Command => match args {
+            PipelineItem::Command => match args {
                 [name, index] if name.eq_ignore_ascii_case(b"select") => {
                     parse_database(index).map(|database| self.database = database).is_ok()
                 }
@@ -151,15 +151,15 @@ impl Pass<'_> {
 
     /// Writes the reply to an admitted part.
     fn answer(&mut self, args: &[&[u8]], reply: &mut Reply<'_>) {
-        match Part::of(args) {
-            Part::Replies(replies) => reply.raw(replies),
-            Part::Transaction { commands, .. } => {
+        match PipelineItem::of(args) {
+            PipelineItem::Replies(replies) => reply.raw(replies),
+            PipelineItem::Transaction { commands, .. } => {
                 let mut count = 0;
                 commands.for_each(&mut |_| count += 1);
                 reply.array(count);
                 commands.for_each(&mut |args| self.answer(args, reply));
             }
-            Part::Command => {
+            PipelineItem::Command => {
                 let command = Command::find(args[0]).expect("an admitted command is known");
                 if command.id == Id::Select {
                     return reply.ok();

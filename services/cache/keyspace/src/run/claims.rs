@@ -12,7 +12,7 @@ use crate::stream::{GROUPS, Group, Pending, Stream, StreamId};
 const ATTEMPTS_PER_CLAIM: usize = 10;
 
 #[derive(Default)]
-struct Claim<'a> {
+struct ClaimOptions<'a> {
     group: &'a [u8],
     consumer: &'a [u8],
     min_idle_ms: u64,
@@ -29,7 +29,7 @@ struct Claim<'a> {
     changes: Changes,
 }
 
-impl Claim<'_> {
+impl ClaimOptions<'_> {
     fn offer(&mut self, stream: &Stream, id: StreamId, old: Option<Pending<'_>>) {
         let is_idle =
             |old: Pending<'_>| self.now_ms.saturating_sub(old.delivered_ms) >= self.min_idle_ms;
@@ -78,19 +78,19 @@ impl Claim<'_> {
 }
 
 impl Run<'_> {
-    fn begin_claim<'a>(&self, args: &[&'a [u8]]) -> Outcome<Claim<'a>> {
+    fn begin_claim<'a>(&self, args: &[&'a [u8]]) -> Outcome<ClaimOptions<'a>> {
         let invalid = || {
             format!("ERR Invalid min-idle-time argument for {}", self.command.name.to_uppercase())
         };
         let min_idle_ms = parse_i64(args[4]).ok_or_else(invalid)?.max(0) as u64;
         let now_ms = self.now.unix_ms;
-        Ok(Claim {
+        Ok(ClaimOptions {
             group: args[2],
             consumer: args[3],
             min_idle_ms,
             now_ms,
             delivered_ms: now_ms,
-            ..Claim::default()
+            ..ClaimOptions::default()
         })
     }
 
@@ -98,7 +98,7 @@ impl Run<'_> {
     fn end_claim(
         &self,
         stream: &Stream,
-        claim: &mut Claim<'_>,
+        claim: &mut ClaimOptions<'_>,
         reply: &mut Reply<'_>,
     ) -> Outcome<Option<&'static str>> {
         if claim.wants_only_ids {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use synod_io::process::is_executable;
 use tracing::warn;
 
-use crate::check::{Check, Verdict};
+use crate::check::{Check, CheckState};
 use crate::config::Config;
 use crate::group::Health;
 use crate::options::Options;
@@ -98,12 +98,12 @@ impl Fitness {
 
     /// Determines the node's health, and logs a change of it.
     pub(super) fn health(&mut self) -> Health {
-        let verdict = self.check.as_ref().map_or(Verdict::Passing, Check::verdict);
+        let verdict = self.check.as_ref().map_or(CheckState::Passing, Check::verdict);
         self.record_verdict(&verdict);
         let sickness = match verdict {
-            Verdict::Pending => return Health::Sick,
-            Verdict::Failing(why) => Some(format!("--check-node fails: {why}")),
-            Verdict::Passing => match &self.missing_program.0 {
+            CheckState::Pending => return Health::Sick,
+            CheckState::Failing(why) => Some(format!("--check-node fails: {why}")),
+            CheckState::Passing => match &self.missing_program.0 {
                 Some(program) => Some(format!(
                     "the program {} was not found or is not executable",
                     program.display()
@@ -139,14 +139,14 @@ impl Fitness {
 
     /// Takes the node's check as evidence once it passes again. A check that has passed all along
     /// does not see the command's fault.
-    fn record_verdict(&mut self, verdict: &Verdict) {
+    fn record_verdict(&mut self, verdict: &CheckState) {
         match verdict {
-            Verdict::Failing(_) => self.has_check_failed = true,
-            Verdict::Passing if self.has_check_failed => {
+            CheckState::Failing(_) => self.has_check_failed = true,
+            CheckState::Passing if self.has_check_failed => {
                 self.has_check_failed = false;
                 self.record_evidence();
             }
-            Verdict::Passing | Verdict::Pending => {}
+            CheckState::Passing | CheckState::Pending => {}
         }
     }
 
@@ -221,11 +221,11 @@ mod tests {
     fn after_a_failed_check_only_evidence_ends_the_recovery() {
         let (config, mut fitness) = start(Algorithm::Raft);
         assert_eq!(health_long_after(Failure::Check, &config, &mut fitness), Health::Recovering);
-        fitness.record_verdict(&Verdict::Passing);
+        fitness.record_verdict(&CheckState::Passing);
         assert_eq!(fitness.health(), Health::Recovering, "the node's check has never failed");
 
-        fitness.record_verdict(&Verdict::Failing("".into()));
-        fitness.record_verdict(&Verdict::Passing);
+        fitness.record_verdict(&CheckState::Failing("".into()));
+        fitness.record_verdict(&CheckState::Passing);
         assert_eq!(fitness.health(), Health::Healthy);
     }
 

@@ -18,7 +18,7 @@ use tracing::warn;
 use super::Node;
 use super::fitness::Failure;
 use crate::address;
-use crate::check::{Check, Verdict};
+use crate::check::{Check, CheckState};
 use crate::config::Error;
 use crate::event::Event;
 use crate::group::{Handover, Health};
@@ -272,7 +272,7 @@ impl<F: FnMut(Event)> Node<'_, F> {
     /// The reason why the running work is useless, if there is one.
     fn fault(&self, term: &mut Term) -> Option<(Failure, String)> {
         let running = self.running.as_ref().filter(|running| !running.is_stopping())?;
-        if let Some(Verdict::Failing(why)) = self.command_check.as_ref().map(Check::verdict) {
+        if let Some(CheckState::Failing(why)) = self.command_check.as_ref().map(Check::verdict) {
             return Some((Failure::Check, format!("--check-command fails: {why}")));
         }
 

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use super::keys::label;
 use super::lookup::bucket;
-use super::{Attributes, Key, ObjectAnswer, Page, Part, Upload};
+use super::{Attributes, Key, ObjectAnswer, Page, StoredPart, Upload};
 use crate::chunks::CHUNK_BYTES;
 use crate::inode::InodeError;
 use crate::tables::{Objects, Tree, UploadName};
@@ -106,7 +106,7 @@ pub(crate) fn describe(
     let parts = objects.parts_of(id).take_while(|_| with_parts).map(|(number, id)| {
         let inode = &tree[id];
         let attributes = tree.attributes(id);
-        Part { number, id, size: inode.size, modified_ms: inode.modified_ms, attributes }
+        StoredPart { number, id, size: inode.size, modified_ms: inode.modified_ms, attributes }
     });
     Ok(ObjectAnswer::Upload(upload, parts.collect()))
 }

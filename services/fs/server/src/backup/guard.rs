@@ -1,6 +1,6 @@
 //! The server's rules for the requests of a backup.
 
-use synod_fs_client::wire::{Declined, Request, Verdict};
+use synod_fs_client::wire::{Declined, Request, Authorization};
 use synod_fs_namespace::inode::{InodeAnswer, InodeQuery, Stat, Subject};
 use synod_fs_namespace::{Answer, Change, Command, Path, Query, SNAPSHOTS};
 use synod_http::Caller;
@@ -20,7 +20,7 @@ impl Master {
         &self,
         caller: &Caller,
         request: &Request,
-    ) -> Option<Verdict> {
+    ) -> Option<Authorization> {
         if !is_needed(request) || !caller.has(PERMISSION) {
             return None;
         }
@@ -32,11 +32,11 @@ impl Master {
             match self.has_extensions(path, after).await {
                 Ok(false) => {}
                 // Without this prefix, clients repeat the request until their timeout.
-                Ok(true) => return Some(Verdict::Denied(format!("{DENIED}: {OUTDATED}"))),
-                Err(_) => return Some(Verdict::Outdated),
+                Ok(true) => return Some(Authorization::Denied(format!("{DENIED}: {OUTDATED}"))),
+                Err(_) => return Some(Authorization::Outdated),
             }
         }
-        Some(Verdict::Allowed)
+        Some(Authorization::Allowed)
     }
 
     /// Whether a directory, or an entry on one page of it, has more than a `Status` shows.

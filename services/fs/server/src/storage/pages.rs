@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
 use synod_error::ErrorMessage;
-use synod_fs_client::wire::{Action, ROUTE, Verdict};
+use synod_fs_client::wire::{Action, ROUTE, Authorization};
 use synod_http::{Origin, refuse};
 
 use super::Visitor;
@@ -47,8 +47,8 @@ async fn denial(disk: &Disk, visitor: &Visitor, action: Action) -> Option<Respon
         Err(why) => return Some(unavailable(why)),
     };
     match visitor.inquire(node.client.links(), action).await {
-        Ok(Verdict::Allowed | Verdict::Unrestricted) => None,
-        Ok(Verdict::Denied(why)) => Some(refuse(StatusCode::FORBIDDEN, why)),
+        Ok(Authorization::Allowed | Authorization::Unrestricted) => None,
+        Ok(Authorization::Denied(why)) => Some(refuse(StatusCode::FORBIDDEN, why)),
         Ok(_) | Err(_) => Some(unavailable("no member can identify the caller")),
     }
 }

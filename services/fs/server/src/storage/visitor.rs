@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
-use synod_fs_client::wire::{Action, Inquiry, Presented, Request, Verdict};
+use synod_fs_client::wire::{Action, Inquiry, Presented, Request, Authorization};
 use synod_fs_client::{Error, Links};
 use synod_fs_namespace::Path;
 use synod_http::{Origin, Unidentified};
@@ -20,7 +20,7 @@ use synod_tls::{Relation, Tls};
 
 use super::disk::Disk;
 
-/// Time for which a member's [`Verdict::Unrestricted`] is reused.
+/// Time for which a member's [`Authorization::Unrestricted`] is reused.
 const REUSE_TIME: Duration = Duration::from_secs(1);
 /// Timeout for a verdict. It leaves time for a second member before a client's read times out.
 const VERDICT_TIMEOUT: Duration = Duration::from_secs(4);
@@ -96,7 +96,7 @@ impl Visitor {
         links: &Links,
         request: &Request,
         within: Option<Path>,
-    ) -> Result<Verdict, Error> {
+    ) -> Result<Authorization, Error> {
         let is_for_clients = matches!(
             request,
             Request::Read(..)
@@ -106,7 +106,7 @@ impl Visitor {
                 | Request::DiskSpace
         );
         if self.is_node() || is_for_clients && self.is_unrestricted() {
-            return Ok(Verdict::Allowed);
+            return Ok(Authorization::Allowed);
         }
         let mut encoded = Vec::new();
         synod_codec::encode(request, &mut encoded);
@@ -114,12 +114,12 @@ impl Visitor {
     }
 
     /// Asks a member.
-    pub(super) async fn inquire(&self, links: &Links, action: Action) -> Result<Verdict, Error> {
+    pub(super) async fn inquire(&self, links: &Links, action: Action) -> Result<Authorization, Error> {
         let revoked = self.disk.options.tls.as_ref().map_or(0, Tls::revoked) as u64;
         let inquiry = Inquiry { caller: self.presented.clone(), revoked, action };
         let asked_at = Instant::now();
         let verdict = links.master(&Request::Authorize(Box::new(inquiry)), VERDICT_TIMEOUT).await?;
-        if verdict == Verdict::Unrestricted {
+        if verdict == Authorization::Unrestricted {
             let mut unrestricted = lock(&self.disk.unrestricted);
             unrestricted.retain(|_, at| at.elapsed() < REUSE_TIME);
             unrestricted.insert(self.presented.clone(), asked_at);

@@ -12,7 +12,7 @@ use crate::webhdfs::tree::boolean;
 use crate::webhdfs::{Call, Exception, Reply, empty};
 
 /// A file that `CONCAT` has locked.
-struct Part {
+struct LockedSource {
     path: Path,
     file: File,
     stat: Stat,
@@ -71,7 +71,7 @@ impl Call {
         if stat.links > 1 {
             return Err(Exception::illegal("the target has hard links, which would not follow"));
         }
-        let (target, mut parts) = (Part { path: self.path.clone(), file, stat }, Vec::new());
+        let (target, mut parts) = (LockedSource { path: self.path.clone(), file, stat }, Vec::new());
         for path in sources {
             let (file, stat) = lease.take(&path).await.map_err(|error| error.about(&path))?;
             if file.length() == 0 {
@@ -81,7 +81,7 @@ impl Call {
                 let message = format!("the source {path} has a larger block size than the target");
                 return Err(Exception::illegal(message));
             }
-            parts.push(Part { path, file, stat });
+            parts.push(LockedSource { path, file, stat });
         }
         let draft = self.draft()?;
         if let Err(exception) = self.replace_target(lease, &draft, &target, &parts).await {
@@ -100,8 +100,8 @@ impl Call {
         &self,
         lease: &mut Lease,
         draft: &Path,
-        target: &Part,
-        sources: &[Part],
+        target: &LockedSource,
+        sources: &[LockedSource],
     ) -> Result<(), Exception> {
         self.change(Change::Snapshot(draft.clone())).await?;
         let mut writer = lease.take(draft).await?.0.extender();
@@ -129,13 +129,13 @@ impl Call {
         Ok(self.client.change(draft, rename).await?)
     }
 
-    async fn is_unchanged(&self, part: &Part) -> Result<bool, Error> {
+    async fn is_unchanged(&self, part: &LockedSource) -> Result<bool, Error> {
         let version = |status: &Status| (status.id, status.size, status.modified_ms);
         let now = self.client.find(&part.path).await?;
         Ok(now.as_ref().map(version) == Some(version(&part.stat.status)))
     }
 
-    async fn remove(&self, sources: &[Part]) -> Result<(), Error> {
+    async fn remove(&self, sources: &[LockedSource]) -> Result<(), Error> {
         for source in sources {
             if self.is_unchanged(source).await? {
                 self.client.change(&source.path, Change::Delete { recursive: false }).await?;

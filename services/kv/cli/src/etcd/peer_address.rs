@@ -30,13 +30,13 @@ const SKIP_FLAG: &str = "peer-skip-client-san-verification";
 const MAX_AGE: Duration = Duration::from_secs(60);
 
 /// An address, and the DNS names of the certificate that was shown from there.
-type Claim = (IpAddr, Vec<String>);
+type AddressNames = (IpAddr, Vec<String>);
 
 pub(super) struct AddressCheck {
     /// The file of the certificate with which this member calls.
     own_file: String,
     member_hosts: Vec<String>,
-    confirmed: Mutex<BTreeMap<Claim, Instant>>,
+    confirmed: Mutex<BTreeMap<AddressNames, Instant>>,
 }
 
 impl AddressCheck {
@@ -93,7 +93,7 @@ impl AddressCheck {
     }
 
     /// Whether a lookup connects the address with one of the names. Blocks.
-    fn resolves(self: &Arc<Self>, claim: &Claim) -> bool {
+    fn resolves(self: &Arc<Self>, claim: &AddressNames) -> bool {
         let (address, names) = claim;
         let mut confirmed = lock(&self.confirmed);
         confirmed.retain(|_, at| at.elapsed() < MAX_AGE);
@@ -136,7 +136,7 @@ enum Lookup {
 }
 
 impl Lookup {
-    fn confirms(&self, (address, names): &Claim) -> bool {
+    fn confirms(&self, (address, names): &AddressNames) -> bool {
         match self {
             Self::Forward(host) => (&**host, 0)
                 .to_socket_addrs()

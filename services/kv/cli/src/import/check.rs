@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use synod_cli::exit::{Exit, Result};
-use synod_cli::moving::{Findings, Progress, Verdict, metric};
+use synod_cli::moving::{Findings, Progress, Match, metric};
 use synod_cli::target::ClusterArgs;
 use synod_client::mvcc::{Error, Output, Read};
 use synod_client::{KvClient, RequestError};
@@ -276,8 +276,8 @@ async fn target(
         let comparison =
             compare::run(source, Scan::of_etcd(source, revision), Scan::of_store(kv, 0), copied)
                 .await?;
-        let count = comparison.count(Verdict::Extra);
-        let what = format!("only synod has {count} keys: {}", comparison.names(Verdict::Extra));
+        let count = comparison.count(Match::Extra);
+        let what = format!("only synod has {count} keys: {}", comparison.names(Match::Extra));
         match count {
             0 => {}
             _ if moving.delete_extra => findings.fact(what),

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
 
 use synod_cli::exit::Result;
-use synod_cli::moving::{Comparison, Progress, Verdict};
+use synod_cli::moving::{Comparison, Progress, Match};
 use synod_client::mvcc::{KeyValue, LeaseId, NO_LEASE, Range};
 use synod_client::{KvClient, Span};
 
@@ -83,18 +83,18 @@ pub(super) async fn run(
             (None, None) => return Ok(comparison),
         };
         let verdict = match order {
-            Ordering::Equal if left == right => Verdict::Equal,
-            Ordering::Equal => Verdict::Different,
-            Ordering::Less => Verdict::Missing,
+            Ordering::Equal if left == right => Match::Equal,
+            Ordering::Equal => Match::Different,
+            Ordering::Less => Match::Missing,
             // Leases expire while their holders are stopped. The copy's leases begin later, so
             // etcd's end first. etcd does not know a lease of synod's own clients either.
             Ordering::Greater
                 if key.mod_revision() <= copied_revision
                     && has_ended(source, key.lease(), &mut ended).await? =>
             {
-                Verdict::Expired
+                Match::Expired
             }
-            Ordering::Greater => Verdict::Extra,
+            Ordering::Greater => Match::Extra,
         };
         comparison.add(verdict, key.key());
         progress.advance(1);

@@ -12,7 +12,7 @@ use hyper::header::{CONNECTION, TRANSFER_ENCODING, UPGRADE};
 use hyper::{Method, Request, StatusCode, Version};
 
 use crate::call::Call;
-use crate::http2::{self, Fields, Part, RequestBody, put_field};
+use crate::http2::{self, Fields, ResponsePiece, RequestBody, put_field};
 use crate::listeners::Offer;
 
 /// The response to one request.
@@ -64,18 +64,18 @@ fn encoded(response: &axum::response::Response) -> Bytes {
 }
 
 impl http2::Response for Response {
-    fn poll_part(&mut self, context: &mut Context<'_>) -> Poll<Part> {
+    fn poll_part(&mut self, context: &mut Context<'_>) -> Poll<ResponsePiece> {
         Poll::Ready(match self {
             Self::Starting(response) => {
                 let response = ready!(response.as_mut().poll(context));
                 let head = encoded(&response);
                 *self = Self::Sending(response.into_body());
-                Part::Head(head)
+                ResponsePiece::Head(head)
             }
             Self::Sending(body) => match ready!(Pin::new(body).poll_frame(context)) {
-                Some(Ok(frame)) => Part::Counted(frame.into_data().unwrap_or_default()),
-                Some(Err(_)) => Part::Abort,
-                None => Part::End(None),
+                Some(Ok(frame)) => ResponsePiece::Counted(frame.into_data().unwrap_or_default()),
+                Some(Err(_)) => ResponsePiece::Abort,
+                None => ResponsePiece::End(None),
             },
         })
     }

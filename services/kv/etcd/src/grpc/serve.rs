@@ -15,7 +15,7 @@ use super::framing::Deframer;
 use super::headers;
 use crate::call::{Call, Peer};
 use crate::dispatch;
-use crate::http2::{self, Fields, Part, RequestBody};
+use crate::http2::{self, Fields, ResponsePiece, RequestBody};
 use crate::streams::Outbound;
 use crate::{Code, Status};
 
@@ -73,7 +73,7 @@ impl Response {
 }
 
 impl http2::Response for Response {
-    fn poll_part(&mut self, context: &mut Context<'_>) -> Poll<Part> {
+    fn poll_part(&mut self, context: &mut Context<'_>) -> Poll<ResponsePiece> {
         let Self { state, deadline } = self;
         let mut is_late = |context: &mut Context<'_>| {
             deadline.as_mut().is_some_and(|at| at.as_mut().poll(context).is_ready())
@@ -89,23 +89,23 @@ impl http2::Response for Response {
                 return Poll::Ready(match outcome {
                     Ok(outbound) => {
                         *state = State::Sending(outbound);
-                        Part::Head(headers::HEAD)
+                        ResponsePiece::Head(headers::HEAD)
                     }
-                    Err(status) => Part::End(Some(headers::refusal(&status))),
+                    Err(status) => ResponsePiece::End(Some(headers::refusal(&status))),
                 });
             }
             State::Sending(outbound) => outbound,
-            State::WrongMethod => return Poll::Ready(Part::End(Some(headers::wrong_method()))),
+            State::WrongMethod => return Poll::Ready(ResponsePiece::End(Some(headers::wrong_method()))),
         };
 
         let is_produced = matches!(outbound, Outbound::Produced(..));
         if is_produced && is_late(context) {
-            return Poll::Ready(Part::End(Some(headers::trailers(Err(DEADLINE_EXCEEDED)))));
+            return Poll::Ready(ResponsePiece::End(Some(headers::trailers(Err(DEADLINE_EXCEEDED)))));
         }
         Poll::Ready(match ready!(outbound.poll_chunk(context)) {
-            Ok(Some(chunk)) if is_produced => Part::Counted(chunk),
-            Ok(Some(chunk)) => Part::Data(chunk),
-            end => Part::End(Some(headers::trailers(end.map(drop)))),
+            Ok(Some(chunk)) if is_produced => ResponsePiece::Counted(chunk),
+            Ok(Some(chunk)) => ResponsePiece::Data(chunk),
+            end => ResponsePiece::End(Some(headers::trailers(end.map(drop)))),
         })
     }
 }

@@ -6,7 +6,7 @@ use bytes::Buf;
 
 use super::frame::{self, END_STREAM, ErrorCode, Kind, MAX_PAYLOAD_BYTES, StreamId};
 use super::hpack::EMPTY_TABLE;
-use super::{Connection, FULL_BYTES, Part, Response, Service};
+use super::{Connection, FULL_BYTES, ResponsePiece, Response, Service};
 use crate::limits::CALL_BYTES;
 
 /// The capacity with which the output of a turn starts.
@@ -87,13 +87,13 @@ impl<S: Service> Connection<S> {
             stream.unsent = bytes::Bytes::new();
             match stream.response.poll_part(&mut Context::from_waker(&stream.waker)) {
                 Poll::Pending => return,
-                Poll::Ready(Part::Head(block)) => {
+                Poll::Ready(ResponsePiece::Head(block)) => {
                     put_block(id, 0, &block, &mut self.must_resize_table, output);
                 }
-                Poll::Ready(Part::Counted(data)) => (stream.unsent, is_counted) = (data, true),
-                Poll::Ready(Part::Data(data)) => (stream.unsent, is_counted) = (data, false),
-                Poll::Ready(Part::End(trailers)) => break trailers,
-                Poll::Ready(Part::Abort) => return self.reset(id, ErrorCode::Internal),
+                Poll::Ready(ResponsePiece::Counted(data)) => (stream.unsent, is_counted) = (data, true),
+                Poll::Ready(ResponsePiece::Data(data)) => (stream.unsent, is_counted) = (data, false),
+                Poll::Ready(ResponsePiece::End(trailers)) => break trailers,
+                Poll::Ready(ResponsePiece::Abort) => return self.reset(id, ErrorCode::Internal),
             }
         };
 

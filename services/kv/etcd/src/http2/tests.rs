@@ -34,13 +34,13 @@ impl Service for Echo {
 }
 
 impl Response for Echoing {
-    fn poll_part(&mut self, context: &mut Context<'_>) -> Poll<Part> {
+    fn poll_part(&mut self, context: &mut Context<'_>) -> Poll<ResponsePiece> {
         if let Some(head) = self.head.take() {
-            return Poll::Ready(Part::Head(head));
+            return Poll::Ready(ResponsePiece::Head(head));
         }
         pin!(self.body.frame()).poll(context).map(|frame| match frame {
-            Some(frame) => Part::Data(frame.unwrap().into_data().unwrap()),
-            None => Part::End(None),
+            Some(frame) => ResponsePiece::Data(frame.unwrap().into_data().unwrap()),
+            None => ResponsePiece::End(None),
         })
     }
 }

@@ -35,7 +35,7 @@ pub(super) async fn send(
 ) -> Result<Result<(), Compacted>, Status> {
     let mut after = revisions.first - 1;
     while after < revisions.last {
-        let part = match Part::read(call, after, revisions.last) {
+        let part = match EventBatch::read(call, after, revisions.last) {
             Ok(part) => part,
             Err(compacted) => return Ok(Err(compacted)),
         };
@@ -55,7 +55,7 @@ pub(super) async fn send_shared(
 ) -> Result<(), Status> {
     while let Some(all) = shared_revisions(pending.values().copied()) {
         // A compaction may concern only some watches, so each must find that out itself.
-        let Ok(part) = Part::read(call, all.first - 1, all.last) else { return Ok(()) };
+        let Ok(part) = EventBatch::read(call, all.first - 1, all.last) else { return Ok(()) };
         let events = Vec::from_iter(part.batch.iter());
         let by_key = ByKey::new(part.batch.iter().map(Event::key));
 
@@ -77,14 +77,14 @@ pub(super) async fn send_shared(
 }
 
 /// The events of some revisions, on their way to a client.
-struct Part<'a> {
+struct EventBatch<'a> {
     call: &'a Call,
     batch: Events,
     /// Set if the batch may have a large value, which responses share with the history.
     retained: Option<Arc<Retained>>,
 }
 
-impl<'a> Part<'a> {
+impl<'a> EventBatch<'a> {
     fn read(call: &'a Call, after: Revision, last: Revision) -> Result<Self, Compacted> {
         let batch = call.api.store.feed().read(after, last)?;
         let batch_bytes: usize = batch.iter().map(Event::size_bytes).sum();

@@ -24,7 +24,7 @@ use synod_tls::{Connector, DENIED, Files, Tls};
 use super::cache;
 use super::folder::Folder;
 use crate::failure::{Try, cannot_read, cannot_write};
-use crate::join::{self, Part};
+use crate::join::{self, JoinedFile};
 use crate::plan::Plan;
 use crate::portable::{AttemptOptions, Finished, Segment, Unpacked};
 use crate::remote::{self, Remote, wait};
@@ -318,12 +318,12 @@ fn commit(
         let mut outputs = Vec::new();
         for &(attempt, bytes) in results {
             let path = format!("synod://{}", folder.output(attempt)?).into();
-            outputs.push(Part { path, bytes });
+            outputs.push(JoinedFile { path, bytes });
         }
         remote::mount(folder.files.clone(), BTreeMap::new());
 
         let mut expected = BTreeMap::new();
-        for (Part { path, bytes }, name) in join::files(&plan, &outputs)? {
+        for (JoinedFile { path, bytes }, name) in join::files(&plan, &outputs)? {
             let (_, from) = Remote::named(&path).expect("the outputs are remote").resolve()?;
             let part = draft.join(&name).map_err(io::Error::other)?;
             expected.insert(name, bytes);

@@ -9,7 +9,7 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use synod_io::file::sync_dir;
 use synod_mapreduce_core::{Attempt, Failure, Phase, Tasks};
 
-use crate::join::{self, Part};
+use crate::join::{self, JoinedFile};
 use crate::plan::Plan;
 use crate::remote::Remote;
 use crate::{JobError, Kind};
@@ -22,7 +22,7 @@ pub(crate) fn publish(plan: &Plan, tasks: &Tasks) -> Result<u64, JobError> {
     let phase = if plan.reduces == 0 { Phase::Map } else { Phase::Reduce };
     let mapped: u64 = tasks.results(Phase::Map).flat_map(|(_, output)| &output.sizes).sum();
     check_not_empty(plan, mapped)?;
-    let results = tasks.results(phase).map(|(source, output)| Part {
+    let results = tasks.results(phase).map(|(source, output)| JoinedFile {
         path: plan.output_of(source.attempt),
         bytes: output.sizes.iter().sum(),
     });
@@ -107,8 +107,8 @@ pub(crate) fn rename_new(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// Fails if a task's output is shorter than the task has reported, as after a power loss.
-fn check_complete(plan: &Plan, results: &[Part]) -> Result<(), JobError> {
-    let is_cut = |part: &&Part| fs::metadata(&part.path).is_ok_and(|file| file.len() < part.bytes);
+fn check_complete(plan: &Plan, results: &[JoinedFile]) -> Result<(), JobError> {
+    let is_cut = |part: &&JoinedFile| fs::metadata(&part.path).is_ok_and(|file| file.len() < part.bytes);
     let Some(part) = results.iter().find(is_cut) else { return Ok(()) };
     let what = format!(
         "{} has lost its end, perhaps in a power loss; nothing was written. Run `synod job cancel \

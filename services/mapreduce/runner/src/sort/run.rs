@@ -37,7 +37,7 @@ const INDEX_SEED: u64 = 2;
 
 /// The byte range of a partition in its file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Part {
+pub(crate) struct PartitionRange {
     pub(crate) begin: u64,
     pub(crate) end: u64,
     /// The size before compression.
@@ -52,7 +52,7 @@ pub(crate) struct Writer {
     out: Vec<u8>,
     written: u64,
     block: Vec<u8>,
-    parts: Vec<Part>,
+    parts: Vec<PartitionRange>,
     /// Number of further blocks to store uncompressed.
     plain: u32,
 }
@@ -62,7 +62,7 @@ impl Writer {
         let file = File::create(path).map_err(cannot_write(path))?;
         let block = Vec::with_capacity(BLOCK_BYTES * 2);
         let out = Vec::with_capacity(PIECE_BYTES + BLOCK_BYTES * 2);
-        let parts = vec![Part::default()];
+        let parts = vec![PartitionRange::default()];
         Ok(Self { path: path.into(), file, out, written: 0, block, parts, plain: 0 })
     }
 
@@ -129,7 +129,7 @@ impl Writer {
         if let Some(part) = self.parts.last_mut() {
             part.end = end;
         }
-        self.parts.push(Part { begin: end, end, bytes: 0 });
+        self.parts.push(PartitionRange { begin: end, end, bytes: 0 });
         Ok(())
     }
 
@@ -154,7 +154,7 @@ impl Writer {
 #[derive(Clone, Debug)]
 pub(crate) struct Run {
     pub(crate) path: PathBuf,
-    pub(crate) parts: Vec<Part>,
+    pub(crate) parts: Vec<PartitionRange>,
 }
 
 impl Run {
@@ -171,7 +171,7 @@ impl Run {
         if !sums.contains(&number(&tail[..8])) || number(&tail[8..]) != begin {
             return Err(damaged());
         }
-        let parts = index.chunks_exact(24).map(|part| Part {
+        let parts = index.chunks_exact(24).map(|part| PartitionRange {
             begin: number(&part[..8]),
             end: number(&part[8..16]),
             bytes: number(&part[16..]),
@@ -192,7 +192,7 @@ impl Run {
         if at != range.end {
             return Err(damaged());
         }
-        let part = Part { begin: range.start, end: range.end, bytes };
+        let part = PartitionRange { begin: range.start, end: range.end, bytes };
         Ok(Self { path: path.into(), parts: vec![part] })
     }
 
@@ -224,8 +224,8 @@ pub(crate) struct Cursor {
 }
 
 impl Cursor {
-    pub(crate) fn new(file: Arc<File>, part: Part) -> Self {
-        let Part { begin, end, .. } = part;
+    pub(crate) fn new(file: Arc<File>, part: PartitionRange) -> Self {
+        let PartitionRange { begin, end, .. } = part;
         let (stored, block) = (Vec::new(), Vec::new());
         Self { file, at: begin, end, stored, block, next: 0, key: 0, value: 0, read: None }
     }

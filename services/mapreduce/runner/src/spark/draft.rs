@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use synod_mapreduce_core::{Phase, Tasks};
 
-use crate::join::{self, Part};
+use crate::join::{self, JoinedFile};
 use crate::plan::Plan;
 use crate::{JobError, local, store};
 
@@ -43,7 +43,7 @@ impl Draft {
         let whole = self.folder.join(local::RESULT_FOLDER);
         store::make_folders(&whole)?;
         let phase = if plan.reduces == 0 { Phase::Map } else { Phase::Reduce };
-        let outputs = tasks.results(phase).map(|(source, output)| Part {
+        let outputs = tasks.results(phase).map(|(source, output)| JoinedFile {
             path: self.folder.join(source.attempt.to_string()),
             bytes: output.sizes.iter().sum(),
         });

@@ -21,7 +21,7 @@ use std::{fs, thread};
 use synod_mapreduce_core::{Attempt, Fact, Output, Phase, Tasks};
 
 use self::draft::Draft;
-use self::submission::{Event, Part, Submission};
+use self::submission::{Event, KeptAttempt, Submission};
 use crate::folder::{create_private, remove};
 use crate::plan::Plan;
 use crate::status::{self, State, Status};
@@ -127,7 +127,7 @@ impl Run<'_> {
             Submission::start(spark, self.plan, draft.as_ref().map(Draft::uploads))?;
         let parts = self.follow(&mut submission, watcher);
         drop(submission);
-        for Part { attempt, output } in parts? {
+        for KeptAttempt { attempt, output } in parts? {
             self.record(attempt, output)?;
         }
         if !self.tasks.is_done(Phase::Map) || !self.tasks.is_done(Phase::Reduce) {
@@ -148,7 +148,7 @@ impl Run<'_> {
         &mut self,
         submission: &mut Submission,
         watcher: &mut dyn Watcher,
-    ) -> Result<Vec<Part>, JobError> {
+    ) -> Result<Vec<KeptAttempt>, JobError> {
         let mut next_search = Some(Instant::now() + WAITING_INTERVAL);
         loop {
             for event in submission.events()? {

@@ -50,12 +50,12 @@ pub(super) enum Event {
     },
     /// Spark has given up.
     Error(String),
-    Result(Vec<Part>),
+    Result(Vec<KeptAttempt>),
 }
 
 /// The attempt whose output is a part of the result.
 #[derive(Deserialize)]
-pub(super) struct Part {
+pub(super) struct KeptAttempt {
     pub(super) attempt: Attempt,
     pub(super) output: Output,
 }

@@ -14,7 +14,7 @@ use crate::sort::sorter::{fan_in, with_suffix};
 use crate::sort::source::Source;
 
 /// A sorted run of this partition, and the map attempt that made it. Intermediate merges have none.
-struct Part {
+struct SortedRun {
     run: Run,
     number: usize,
     made_by: Option<Attempt>,
@@ -29,7 +29,7 @@ pub(super) fn open(context: &TaskContext<'_>) -> Try<Merge<'static>> {
         if !segment.range.is_empty() {
             let run = Run::of_segment(&segment.path, segment.range.clone());
             let run = run.map_err(|_| Failure::Missing(segment.made_by))?;
-            parts.push(Part { run, number: 0, made_by: Some(segment.made_by) });
+            parts.push(SortedRun { run, number: 0, made_by: Some(segment.made_by) });
         }
     }
     for source in &*work.sources {
@@ -37,11 +37,11 @@ pub(super) fn open(context: &TaskContext<'_>) -> Try<Merge<'static>> {
         let run = Run::open(&path, plan.reduces as usize);
         let run = run.map_err(|_| Failure::Missing(source.attempt))?;
         if run.parts[number].bytes > 0 {
-            parts.push(Part { run, number, made_by: Some(source.attempt) });
+            parts.push(SortedRun { run, number, made_by: Some(source.attempt) });
         }
     }
     let bytes =
-        |parts: &[Part]| parts.iter().map(|part| part.run.parts[part.number].bytes).sum::<u64>();
+        |parts: &[SortedRun]| parts.iter().map(|part| part.run.parts[part.number].bytes).sum::<u64>();
     let fan_in = fan_in(context.memory());
     let mut steps = 0;
     progress.total.store(bytes(&parts), Ordering::Relaxed);
@@ -57,7 +57,7 @@ pub(super) fn open(context: &TaskContext<'_>) -> Try<Merge<'static>> {
                 writer.put(merge.key(), merge.value())?;
             }
             writer.end_part()?;
-            merged.push(Part { run: writer.finish()?, number: 0, made_by: None });
+            merged.push(SortedRun { run: writer.finish()?, number: 0, made_by: None });
         }
         let old = parts.iter().filter(|part| part.made_by.is_none()).map(|part| &part.run.path);
         old.into_iter().try_for_each(|path| fs::remove_file(path).map_err(cannot_write(path)))?;
@@ -70,8 +70,8 @@ pub(super) fn open(context: &TaskContext<'_>) -> Try<Merge<'static>> {
     Ok(merge)
 }
 
-fn merge(parts: &[Part], read: &Arc<AtomicU64>) -> Try<Merge<'static>> {
-    let open = |part: &Part| {
+fn merge(parts: &[SortedRun], read: &Arc<AtomicU64>) -> Try<Merge<'static>> {
+    let open = |part: &SortedRun| {
         let cursor = part.run.read(part.number);
         let missing = |error| {
             part.made_by.map_or_else(|| cannot_read(&part.run.path)(error), Failure::Missing)

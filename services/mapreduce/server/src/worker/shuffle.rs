@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_error::{ErrorMessage, bail};
-use synod_fs_client::wire::{Action, Inquiry, Presented, Request, Verdict};
+use synod_fs_client::wire::{Action, Inquiry, Presented, Request, Authorization};
 use synod_fs_client::{Client, Options};
 use synod_io::panic::tolerate_future;
 use synod_mapreduce_client::step::Scratch;
@@ -84,7 +84,7 @@ impl Gate {
         let inquiry = Inquiry { caller, revoked: 0, action: Action::Connect };
         let request = Request::Authorize(Box::new(inquiry));
         match self.files.links().master(&request, CONNECT_TIMEOUT).await {
-            Ok(Verdict::Unrestricted) => Ok(()),
+            Ok(Authorization::Unrestricted) => Ok(()),
             Ok(_) => {
                 bail!("map output is only for callers who may read all files, unlike {source}")
             }

@@ -1,7 +1,7 @@
 //! The responses to changes and to `/tasks/watch`.
 
 use serde::{Deserialize, Serialize};
-use synod_tasks_core::routes::{Claim, Target};
+use synod_tasks_core::routes::{PortBinding, Target};
 use synod_tasks_core::{AgentId, AppName, Text};
 
 use super::AgentMode;
@@ -87,5 +87,5 @@ pub struct Addresses {
 /// The response of `/tasks/watch` with `vouch`: hosts with their claims.
 #[derive(Serialize, Deserialize)]
 pub struct Vouched {
-    pub vouched: Vec<(Text, Claim)>,
+    pub vouched: Vec<(Text, PortBinding)>,
 }

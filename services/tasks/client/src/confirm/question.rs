@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 use ring::hmac::{self, HMAC_SHA256};
 use synod_codec::encode;
 use synod_io::random;
-use synod_tasks_core::routes::{Claim, Key, Target};
+use synod_tasks_core::routes::{PortBinding, Key, Target};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -26,7 +26,7 @@ type Question = [u8; 20];
 type Answer = [u8; 48];
 const SALT_BYTES: usize = 16;
 
-fn derive(secret: &str, claim: &Claim) -> [u8; 32] {
+fn derive(secret: &str, claim: &PortBinding) -> [u8; 32] {
     let mut bytes = Vec::new();
     encode(claim, &mut bytes);
     let tag = hmac::sign(&hmac::Key::new(HMAC_SHA256, secret.as_bytes()), &bytes);
@@ -36,21 +36,21 @@ fn derive(secret: &str, claim: &Claim) -> [u8; 32] {
 fn key_of(target: &Target) -> [u8; 32] {
     match &target.key {
         Key::Agent(secret) => derive(secret, &target.claim),
-        Key::Claim(key) => *key,
+        Key::PortBinding(key) => *key,
     }
 }
 
 /// The target for a user, who may ask about its claim and about no other.
 #[must_use]
 pub fn narrow_key(target: Target) -> Target {
-    Target { key: Key::Claim(key_of(&target)), ..target }
+    Target { key: Key::PortBinding(key_of(&target)), ..target }
 }
 
 /// Answers the question on a connection. `claim` gives the true claim about a port and a fixed port.
 pub async fn answer(
     mut stream: TcpStream,
     secret: &str,
-    claim: impl FnOnce(u16, Option<u16>) -> Option<Claim>,
+    claim: impl FnOnce(u16, Option<u16>) -> Option<PortBinding>,
 ) -> io::Result<()> {
     let mut question = Question::default();
     timeout(TIMEOUT, stream.read_exact(&mut question)).await??;

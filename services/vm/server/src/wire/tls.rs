@@ -217,10 +217,10 @@ struct SameKey {
     provider: Arc<CryptoProvider>,
 }
 
-type Verdict<T> = Result<T, rustls::Error>;
+type Checked<T> = Result<T, rustls::Error>;
 
 impl SameKey {
-    fn check_key(&self, presented: &CertificateDer<'_>) -> Verdict<()> {
+    fn check_key(&self, presented: &CertificateDer<'_>) -> Checked<()> {
         if *presented == self.public { Ok(()) } else { Err(CertificateError::UnknownIssuer.into()) }
     }
 
@@ -228,7 +228,7 @@ impl SameKey {
         &self,
         message: &[u8],
         signature: &DigitallySignedStruct,
-    ) -> Verdict<HandshakeSignatureValid> {
+    ) -> Checked<HandshakeSignatureValid> {
         let algorithms = &self.provider.signature_verification_algorithms;
         verify_tls13_signature_with_raw_key(message, &self.public[..].into(), signature, algorithms)
     }
@@ -242,7 +242,7 @@ macro_rules! signature_checks {
             _: &[u8],
             _: &CertificateDer<'_>,
             _: &DigitallySignedStruct,
-        ) -> Verdict<HandshakeSignatureValid> {
+        ) -> Checked<HandshakeSignatureValid> {
             Err(rustls::PeerIncompatible::Tls12NotOffered.into())
         }
 
@@ -251,7 +251,7 @@ macro_rules! signature_checks {
             message: &[u8],
             _: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
-        ) -> Verdict<HandshakeSignatureValid> {
+        ) -> Checked<HandshakeSignatureValid> {
             self.check_signature(message, signature)
         }
 
@@ -273,7 +273,7 @@ impl ServerCertVerifier for SameKey {
         _: &ServerName<'_>,
         _: &[u8],
         _: UnixTime,
-    ) -> Verdict<ServerCertVerified> {
+    ) -> Checked<ServerCertVerified> {
         self.check_key(presented).map(|()| ServerCertVerified::assertion())
     }
 
@@ -290,7 +290,7 @@ impl ClientCertVerifier for SameKey {
         presented: &CertificateDer<'_>,
         _: &[CertificateDer<'_>],
         _: UnixTime,
-    ) -> Verdict<ClientCertVerified> {
+    ) -> Checked<ClientCertVerified> {
         self.check_key(presented).map(|()| ClientCertVerified::assertion())
     }
 
@@ -331,7 +331,7 @@ mod tests {
         }
     }
 
-    fn pass(from: &mut rustls::Connection, to: &mut rustls::Connection) -> Verdict<()> {
+    fn pass(from: &mut rustls::Connection, to: &mut rustls::Connection) -> Checked<()> {
         let mut records = Vec::new();
         take_records(from, &mut records);
         to.read_tls(&mut &records[..]).unwrap();

@@ -6,7 +6,7 @@ use std::path::Path;
 use serde::Deserialize;
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::moving::{Findings, MoveArgs, Verdict};
+use synod_cli::moving::{Findings, MoveArgs, Match};
 use synod_zookeeper_client::{Client, Offered};
 use synod_zookeeper_core::{CONFIG, Error, Node, Request, State, Tree, parent};
 
@@ -164,8 +164,8 @@ pub(super) fn target(
     }
 
     let comparison = compare::run(state, present);
-    let count = comparison.count(Verdict::Extra);
-    let what = format!("only synod has {count} nodes: {}", comparison.names(Verdict::Extra));
+    let count = comparison.count(Match::Extra);
+    let what = format!("only synod has {count} nodes: {}", comparison.names(Match::Extra));
     match count {
         0 => {}
         _ if args.delete_extra => findings.fact(what),

@@ -1,6 +1,6 @@
 //! Compares ZooKeeper's tree with synod's.
 
-use synod_cli::moving::{Comparison, Verdict};
+use synod_cli::moving::{Comparison, Match};
 use synod_zookeeper_core::{CONFIG, Node, Owner, Stat, State};
 
 /// Compares the data, ACLs, owners, versions, times and sequence counters of all nodes.
@@ -8,16 +8,16 @@ pub(super) fn run(original: &State, copy: &State) -> Comparison {
     let mut comparison = Comparison::default();
     for (path, node) in original.tree.nodes(None).filter(|(path, _)| !is_derived(path)) {
         let verdict = match copy.tree.get(&path) {
-            Some(copied) if is_equal(node, copied) => Verdict::Equal,
-            Some(_) => Verdict::Different,
-            None if may_have_expired(original, copy, &path, node) => Verdict::Expired,
-            None => Verdict::Missing,
+            Some(copied) if is_equal(node, copied) => Match::Equal,
+            Some(_) => Match::Different,
+            None if may_have_expired(original, copy, &path, node) => Match::Expired,
+            None => Match::Missing,
         };
         comparison.add(verdict, path.as_bytes());
     }
     for (path, _) in copy.tree.nodes(None) {
         if original.tree.get(&path).is_none() && path != CONFIG {
-            comparison.add(Verdict::Extra, path.as_bytes());
+            comparison.add(Match::Extra, path.as_bytes());
         }
     }
     comparison

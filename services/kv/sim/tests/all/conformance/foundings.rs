@@ -11,7 +11,7 @@ use synod_consensus::Outcome;
 use synod_engine::{FoundingId, NodeId, Random, Without};
 use synod_engines::Wired;
 use synod_engines::settings::LogSettings;
-use synod_founding::{Answer, Claim, Founder, RULES, Regard, Request, Stage, State, Step, link};
+use synod_founding::{Answer, Standpoint, Founder, RULES, Regard, Request, Stage, State, Step, link};
 use synod_log::Part;
 use synod_sim::Wipe;
 
@@ -210,7 +210,7 @@ impl<L: Wired<Rules = Without>> Run<L> {
         }
 
         let [first, second] =
-            [one, other].map(|id| Claim { stage: self.stage(id), regard: Regard::Member });
+            [one, other].map(|id| Standpoint { stage: self.stage(id), regard: Regard::Member });
         let before = self.linked.clone();
         for (id, own, peer) in [(one, first, second), (other, second, first)] {
             let Some(stage) = link(own, peer, self.rules) else { return };
