@@ -6,16 +6,16 @@
 #![no_main]
 
 #[allow(dead_code)]
-#[path = "../../services/cache/server/src"]
+#[path = "../../services/redis/server/src"]
 mod server {
     pub(crate) mod resp;
 }
 
 use crc::{CRC_64_REDIS, Crc};
 use libfuzzer_sys::fuzz_target;
-use synod_cache_keyspace::formats::dump::{self, Consumer, Group, Pending, Stream, Value};
-use synod_cache_keyspace::command::Command;
-use synod_cache_keyspace::{Config, Keyspace, Now, Protocol, Reply};
+use synod_redis_keyspace::formats::dump::{self, Consumer, Group, Pending, Stream, Value};
+use synod_redis_keyspace::command::Command;
+use synod_redis_keyspace::{Config, Keyspace, Now, Protocol, Reply};
 use synod_fuzz::{heap, input};
 
 use server::resp::{Parser, ProtocolError, RequestLimits};

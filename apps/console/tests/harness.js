@@ -127,8 +127,9 @@ export async function newPage(browser, options = {}) {
       // A page is `pages/SERVICE.js`, and its further modules are `pages/SERVICE-PART.js`.
       const [, service, part] = /^pages\/(\w+)(-.+)?\.js$/.exec(name) ?? [];
       const file = part ? `${service}${part}.js` : "page.js";
-      const own = { redis: "cache/server/src/redis-page.js", jobs: "mapreduce/server/src/page.js" }[service];
-      const paths = [`apps/console/web/${name}`, `services/${own ?? `${service}/server/src/${file}`}`];
+      const own = { redis: "redis/server/src/redis-page.js", jobs: "mapreduce/server/src/page.js" }[service];
+      const folder = service === "cache" ? "redis" : service;
+      const paths = [`apps/console/web/${name}`, `services/${own ?? `${folder}/server/src/${file}`}`];
       const path = paths.map((path) => join(ROOT, path)).find(existsSync);
       if (!path) return route.continue();
       // The node makes the same replacement in `src/files.rs`.

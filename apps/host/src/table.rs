@@ -21,8 +21,8 @@ register! {
     (feature = "tasks") ["tasks", "up tasks"], node: synod_tasks_server::DECLARATION, cli: synod_tasks_cli::COMMANDS, kit: synod_tasks_cli::kit::KIT;
     (feature = "job") ["job"], node: synod_mapreduce_server::DECLARATION, cli: synod_mapreduce_cli::COMMANDS, kit: synod_mapreduce_cli::kit::KIT;
     (feature = "etcd") ["up etcd"], node: synod_kv_etcd::DECLARATION, cli: etcd::COMMANDS;
-    (feature = "cache") ["redis", "up redis"], node: synod_cache_server::DURABLE, cli: synod_cache_cli::REDIS_COMMANDS;
-    (feature = "cache") ["cache", "up cache", "up --safe"], node: synod_cache_server::DECLARATION, cli: synod_cache_cli::CACHE_COMMANDS, kit: synod_cache_cli::kit::KIT;
+    (feature = "cache") ["redis", "up redis"], node: synod_redis_server::DURABLE, cli: synod_redis_cli::REDIS_COMMANDS;
+    (feature = "cache") ["cache", "up cache", "up --safe"], node: synod_redis_server::DECLARATION, cli: synod_redis_cli::CACHE_COMMANDS, kit: synod_redis_cli::kit::KIT;
     (any(feature = "zookeeper", feature = "trial")) ["zookeeper", "up zookeeper"], node: synod_zookeeper_server::DECLARATION, cli: synod_zookeeper_cli::COMMANDS, kit: synod_zookeeper_cli::kit::KIT;
     (feature = "cast") ["chat", "cast"], cli: synod_cast_server::cli::COMMANDS, kit: synod_cast_server::cli::kit::KIT;
     (feature = "gossip") ["gossip"], cli: synod_gossip_server::cli::COMMANDS;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_cache_core::{
+use synod_redis_core::{
     CopyReport, HostStatus, Import, Map, Members, Messenger, MessengerEvent, MessengerRequest,
     Picture, Planner, PlannerConfig, Received, Report, ShardId, Signal, Survey,
 };
@@ -169,7 +169,7 @@ impl Leader {
         network.phase(name, |network| {
             self.plan(network);
             let map = &self.map;
-            let share = synod_cache_core::SLOTS / size as u16;
+            let share = synod_redis_core::SLOTS / size as u16;
             let is_right = |own: &Assignment| {
                 own.primary == map.shards[&ShardId(own.shard)].home && own.voters.len() == size
             };

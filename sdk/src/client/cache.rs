@@ -16,7 +16,7 @@
 
 use std::sync::Arc;
 
-use synod_cache_client::{Outcome, reply};
+use synod_redis_client::{Outcome, reply};
 
 use crate::{Bytes, Cluster, Error, ErrorKind};
 
@@ -38,7 +38,7 @@ const STATEFUL: [&str; 12] = [
 
 /// A client of the cache. It keeps as many connections as it has had concurrent calls.
 #[derive(Clone)]
-pub struct Client(Arc<synod_cache_client::Client>);
+pub struct Client(Arc<synod_redis_client::Client>);
 
 /// The reply to a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -60,7 +60,7 @@ impl Client {
     /// Creates a client, which asks the nodes for the cache's ports on first use.
     #[must_use]
     pub fn new(cluster: &Cluster) -> Self {
-        let create = || synod_cache_client::Client::new(cluster.addresses.clone(), cluster.timeout);
+        let create = || synod_redis_client::Client::new(cluster.addresses.clone(), cluster.timeout);
         Self(Arc::new(cluster.connector.clone().sync_scope(create)))
     }
 

@@ -4,7 +4,7 @@ mod connection;
 
 use std::collections::BTreeSet;
 
-use synod_cache_client::{Status, is_settled};
+use synod_redis_client::{Status, is_settled};
 use synod_cli::exit::Result;
 
 use self::connection::Redis;

@@ -6,7 +6,7 @@ use std::io::Write;
 use std::net::TcpListener;
 use std::time::Duration;
 
-use synod_cache_client::{Client, Status, is_settled, reply};
+use synod_redis_client::{Client, Status, is_settled, reply};
 use synod_error::ErrorMessage;
 
 use crate::cluster::{Cluster, run, synod};

@@ -60,7 +60,7 @@ async fn no_request_makes_a_node_panic() {
     let (redis, _) = crate::redis::locate(&cluster, 1).await;
     let keys = Keys::parse("id=test\nsecret=test-secret");
     let requests = grammar("tests/processes/extremes.txt");
-    let commands = grammar("../../services/cache/durable/src/tests/commands.txt");
+    let commands = grammar("../../services/redis/durable/src/tests/commands.txt");
     let upload = RefCell::new(String::from("1"));
 
     synod_extremes::run(20, &["a"], |extremes| {
@@ -79,7 +79,7 @@ async fn no_request_makes_a_node_panic() {
             let mut pipeline = Vec::new();
             for _ in 0..2 {
                 let words = commands.expand(extremes.pick(commands.templates()), extremes);
-                synod_cache_client::encode(&mut pipeline, &words);
+                synod_redis_client::encode(&mut pipeline, &words);
             }
             send(&redis, &pipeline, extremes);
         }

@@ -58,7 +58,7 @@ struct Nodes {
     disks: Vec<SmallDisk>,
     etcd: Client,
     zookeeper: synod_zookeeper_client::Client,
-    redis: synod_cache_client::Client,
+    redis: synod_redis_client::Client,
     s3: S3,
 }
 
@@ -87,7 +87,7 @@ impl Nodes {
         let nodes = Self {
             etcd: Client::connect(site.address(1)).await.unwrap(),
             zookeeper: zookeeper::client(&[zookeeper::address(http).await]),
-            redis: synod_cache_client::Client::new(vec![http.clone()], TIMEOUT).durable(),
+            redis: synod_redis_client::Client::new(vec![http.clone()], TIMEOUT).durable(),
             s3: S3::at(http).await,
             site,
             disks,

@@ -57,8 +57,8 @@ const SOURCES: &[&str] = &[
     "services/queue/server/src/lib.rs",
     "apps/host/src/table.rs",
     "platform/service/tests/guide/inbox.rs",
-    "services/cache/cli/src/declaration.rs",
-    "services/cache/server/src/service.rs",
+    "services/redis/cli/src/declaration.rs",
+    "services/redis/server/src/service.rs",
     "services/queue/cli/src/kit.rs",
 ];
 

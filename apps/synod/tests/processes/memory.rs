@@ -211,7 +211,7 @@ async fn a_node_with_512_mib_is_filled_through_each_service() {
     assert_eq!(node.gauge("memory_quota"), quota_bytes);
 
     // The cache evicts and the store keeps its rows on disk, so neither has a lasting refusal.
-    let cache = synod_cache_client::Client::new(node.cluster.https.clone(), TIMEOUT);
+    let cache = synod_redis_client::Client::new(node.cluster.https.clone(), TIMEOUT);
     let value = "v".repeat(500_000);
     for key in (0..1_200).map(|key: u32| key.to_string()) {
         let set = [b"SET", key.as_bytes(), value.as_bytes()];

@@ -7,7 +7,7 @@ mod sentinel;
 
 use std::time::Duration;
 
-use synod_cache_client::{Client as Finder, Connection, encode};
+use synod_redis_client::{Client as Finder, Connection, encode};
 use synod_io::process::Signal;
 use synod_tls::Connector;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -10,7 +10,7 @@ use crate::manual::root;
 fn every_setting_is_in_the_reference() {
     let page = fs::read_to_string(root().join("docs/reference/config.md")).unwrap();
     let mut sources = String::new();
-    for folder in ["services/cache/server/src", "platform/cluster/src", "platform/engines/src"] {
+    for folder in ["services/redis/server/src", "platform/cluster/src", "platform/engines/src"] {
         read_sources(&root().join(folder), &mut sources);
     }
     for settings in ["struct CacheSettings {", "struct LimitSettings {", "struct LogSettings {"] {

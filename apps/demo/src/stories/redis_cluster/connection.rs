@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use synod_cache_client::{Connection, reply};
+use synod_redis_client::{Connection, reply};
 use synod_cli::exit::Result;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;

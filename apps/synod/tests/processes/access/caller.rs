@@ -268,7 +268,7 @@ async fn resp(connection: &mut Connection, commands: &str) -> io::Result<Answer>
     let mut is_ok = false;
     for command in commands.split("; ") {
         let mut request = Vec::new();
-        synod_cache_client::encode(&mut request, &Vec::from_iter(command.split(' ').map(unescape)));
+        synod_redis_client::encode(&mut request, &Vec::from_iter(command.split(' ').map(unescape)));
         send(connection, &request).await?;
 
         let start = text.len();

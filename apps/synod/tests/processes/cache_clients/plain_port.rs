@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use synod_cache_client::reply;
+use synod_redis_client::reply;
 
 use super::resp::Client;
 use super::{address, settled, start};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::Value;
-use synod_cache_client::{Client as Cache, Connection, reply};
+use synod_redis_client::{Client as Cache, Connection, reply};
 use synod_tls::Connector;
 use tokio::time::timeout;
 

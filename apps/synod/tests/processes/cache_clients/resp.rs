@@ -1,6 +1,6 @@
 //! The tests' client of the Redis protocol, which compares whole replies.
 
-use synod_cache_client::{Connection, encode};
+use synod_redis_client::{Connection, encode};
 use synod_tls::Connector;
 use tokio::time::timeout;
 

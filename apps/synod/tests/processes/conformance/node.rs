@@ -191,7 +191,7 @@ impl Node {
 
     async fn cache(&self, key: &str, value: &str) {
         let connect = || {
-            synod_cache_client::Client::new(self.secure.0.https.clone(), crate::cluster::TIMEOUT)
+            synod_redis_client::Client::new(self.secure.0.https.clone(), crate::cluster::TIMEOUT)
         };
         let connect = || self.secure.user("root").sync_scope(connect);
         let set: [&[u8]; 3] = [b"SET", key.as_bytes(), value.as_bytes()];

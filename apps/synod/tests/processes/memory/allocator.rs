@@ -17,7 +17,7 @@ fn field(text: &str, name: &str) -> Option<u64> {
 async fn a_quiet_node_returns_the_memory_of_deleted_values_that_lay_between_live_ones() {
     let settings = format!("services = ['kv', 'cache']\n{FREE_PORTS}");
     let cluster = Cluster::start_with(1, &settings).await;
-    let cache = synod_cache_client::Client::new(cluster.https.clone(), TIMEOUT);
+    let cache = synod_redis_client::Client::new(cluster.https.clone(), TIMEOUT);
     let resident_mib = || {
         let status = fs::read_to_string(format!("/proc/{}/status", cluster.pid(1))).unwrap();
         field(&status, "RssAnon:").unwrap() / 1024
@@ -45,7 +45,7 @@ async fn a_node_under_a_small_limit_uses_its_memory_again() {
     shell.args(["-c", "ulimit -d 131072 && exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_synod")]);
     cluster.run_command(1, shell);
     cluster.ready().await;
-    let cache = synod_cache_client::Client::new(cluster.https.clone(), TIMEOUT);
+    let cache = synod_redis_client::Client::new(cluster.https.clone(), TIMEOUT);
 
     // Each round has 10 MB, and all together have more than the limit. Small values fill many pages.
     let set = |key: u32| vec![b"SET".to_vec(), key.to_string().into_bytes(), vec![7; 1_000]];

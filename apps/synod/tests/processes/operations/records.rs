@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use synod_cache_client::reply;
+use synod_redis_client::reply;
 use synod_error::ErrorMessage;
 use synod_kv_etcd::client::Client;
 use synod_kv_etcd::messages::{AuthRoleAddRequest, AuthRoleListRequest, PutRequest, RangeRequest};
@@ -48,7 +48,7 @@ impl Records {
         }
         for http in site.https() {
             let redis =
-                synod_cache_client::Client::new(vec![http.clone()], Duration::from_secs(10))
+                synod_redis_client::Client::new(vec![http.clone()], Duration::from_secs(10))
                     .durable();
             let call = async |args: &[&[u8]]| {
                 eventually(async || redis.call(args).await.map_err(|error| error.to_string())).await
@@ -116,7 +116,7 @@ impl Records {
 
     /// Each key has the name of the latest step as its value.
     async fn verify_cache(&self, site: &Site, step: &str, name: &str) {
-        let client = synod_cache_client::Client::new(site.https(), Duration::from_secs(10));
+        let client = synod_redis_client::Client::new(site.https(), Duration::from_secs(10));
         let call = async |args: &[&[u8]]| {
             eventually(async || client.call(args).await.map_err(|error| error.to_string())).await
         };

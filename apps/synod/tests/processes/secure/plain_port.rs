@@ -1,6 +1,6 @@
 //! The cache's plain port forwards commands with the permissions of its client, not of its node.
 
-use synod_cache_client::{Client, Outcome};
+use synod_redis_client::{Client, Outcome};
 
 use super::{MINUTE, Secure, TLS};
 

@@ -109,8 +109,8 @@ impl Endpoint {
         synod_fs_client::Client::new(addresses, synod_fs_client::Options::default())
     }
 
-    fn redis(&self) -> synod_cache_client::Client {
-        synod_cache_client::Client::new(vec![self.http.clone()], TIMEOUT).durable()
+    fn redis(&self) -> synod_redis_client::Client {
+        synod_redis_client::Client::new(vec![self.http.clone()], TIMEOUT).durable()
     }
 
     async fn zookeeper(&self) -> synod_zookeeper_client::Client {
