@@ -21,7 +21,6 @@ pub const FILE: &str = "released/sdk.txt";
 pub const UNDOCUMENTED: &str = "lacks a doc comment:";
 
 /// The list for the SDK in `repository`.
-#[must_use]
 pub fn list(repository: &Repository) -> String {
     let mut listing = Listing { modules: &Modules::read(repository), lines: BTreeSet::new() };
     listing.module("synod_sdk", &["synod_sdk".into()]);

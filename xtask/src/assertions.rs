@@ -12,7 +12,6 @@ const SIGNS: [&str; 4] = [
 ];
 
 /// Crates whose debug assertions, or the standard library's on their behalf, no test would run.
-#[must_use]
 pub fn check(repository: &Repository) -> Vec<Finding> {
     let manifest = repository.files.get("Cargo.toml").map_or("", String::as_str);
     let finding = |Package { name, home, .. }: &Package| {

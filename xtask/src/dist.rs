@@ -41,9 +41,7 @@ struct Release<'a> {
 
 /// Writes a release to `dist` in the target folder, and returns that path. `built` names a program
 /// to package in place of a new build.
-///
-/// # Errors
-/// If a tool is missing or fails. An earlier release in that folder is then unchanged.
+/// Fails if a tool is missing or fails. An earlier release in that folder is then unchanged.
 pub fn build(root: &Path, built: Option<&Path>) -> Outcome<PathBuf> {
     // The build takes most of an hour, so a missing tool must be reported before it.
     for (tool, package) in TOOLS {
@@ -75,9 +73,7 @@ pub fn build(root: &Path, built: Option<&Path>) -> Outcome<PathBuf> {
 
 /// Makes the Debian package of the program at `built`, and returns its path. Unlike that of a
 /// release, it lacks the lab and is not compressed, so it takes only seconds.
-///
-/// # Errors
-/// If a tool is missing or fails.
+/// Fails if a tool is missing or fails.
 pub fn test_package(root: &Path, built: &Path) -> Outcome<PathBuf> {
     let work = emptied(target_folder(root)?.join("deb"))?;
     let program = Program::copy(built, &work)?;

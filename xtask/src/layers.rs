@@ -151,7 +151,6 @@ const PURE_THIRD_PARTY: &[&str] = &[
 pub(crate) const PURE_LAYERS: &[&str] = &["core", "protocols", "examples"];
 
 /// Whether the crate in the folder `home` is pure: by its layer, its role, or its manifest.
-#[must_use]
 pub fn is_pure(repository: &Repository, home: &str) -> bool {
     let manifest = repository.files.get(&format!("{home}/Cargo.toml"));
     PURE_LAYERS.iter().any(|layer| matches(&format!("{layer}/*"), home))
@@ -161,7 +160,6 @@ pub fn is_pure(repository: &Repository, home: &str) -> bool {
 
 /// Reports unknown crates, forbidden dependencies, and crates that do not follow the workspace's
 /// lints or names.
-#[must_use]
 pub fn check(repository: &Repository) -> Vec<Finding> {
     let mut findings = Vec::new();
     for package in &repository.packages {

@@ -43,16 +43,13 @@ pub use repository::{Finding, ReadError, Repository};
 ///
 /// # Panics
 /// If the program is not run by cargo.
-#[must_use]
 pub fn root() -> PathBuf {
     let package = std::env::var_os("CARGO_MANIFEST_DIR").expect("cargo runs this");
     Path::new(&package).join("..")
 }
 
 /// All findings in the repository at `root`.
-///
-/// # Errors
-/// [`ReadError`] if the repository cannot be read.
+/// Fails with [`ReadError`] if the repository cannot be read.
 pub fn tidy(root: &Path) -> Result<Vec<Finding>, ReadError> {
     let repository = Repository::read(root)?;
     let checks = [

@@ -38,7 +38,6 @@ struct Lines {
 }
 
 /// A Markdown table of all parts.
-#[must_use]
 pub fn table(repository: &Repository) -> String {
     let mut table = "| part | code | invariants | tests |\n|---|---|---|---|\n".to_owned();
     for (name, paths) in PARTS {

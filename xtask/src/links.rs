@@ -7,7 +7,6 @@ use crate::{Finding, Repository};
 
 /// Reports each relative link whose file or heading does not exist, and about documents
 /// that no way leads to.
-#[must_use]
 pub fn check(repository: &Repository) -> Vec<Finding> {
     let mut findings = check_links(repository);
     let mut found = BTreeSet::new();

@@ -6,7 +6,6 @@ use crate::{Finding, Repository};
 
 /// Reports published crates with missing metadata, and dependencies that are not available from the
 /// registry.
-#[must_use]
 pub fn check(repository: &Repository) -> Vec<Finding> {
     let manifest = |home: &str| repository.files.get(&format!("{home}/Cargo.toml"));
     let is_published =

@@ -27,7 +27,6 @@ const ALLOWED: &[(&str, &str, &str)] = &[];
 
 /// Reports banned names, float literals, crates that are not `no_std`, and layers without
 /// the common `clippy.toml`.
-#[must_use]
 pub fn check(repository: &Repository) -> Vec<Finding> {
     let mut findings = check_with(repository, ALLOWED);
     findings.extend(check_clippy(repository));

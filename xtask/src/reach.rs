@@ -8,7 +8,6 @@ use crate::{Finding, Repository};
 
 /// Reports `.rs` files that no target reaches through its `mod` declarations, tests that can
 /// never run, and `tests/scripts/*.txt` that no test of the same crate names.
-#[must_use]
 pub fn check(repository: &Repository) -> Vec<Finding> {
     let roots = repository.packages.iter().flat_map(|package| &package.roots);
     let mut reached = reached_from(repository, roots);

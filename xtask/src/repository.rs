@@ -87,9 +87,7 @@ impl std::error::Error for ReadError {}
 
 impl Repository {
     /// Reads the repository at `root`, without what its `.gitignore` names.
-    ///
-    /// # Errors
-    /// [`ReadError`], naming the file.
+    /// Fails with [`ReadError`], naming the file.
     pub fn read(root: &Path) -> Result<Self, ReadError> {
         let root = root.canonicalize().map_err(|error| ReadError::File(root.into(), error))?;
         let ignored = fs::read_to_string(root.join(".gitignore")).unwrap_or_default();

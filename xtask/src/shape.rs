@@ -9,7 +9,6 @@ const MAX_FILE_LINES: usize = 500;
 const MAX_FUNCTION_LINES: usize = 80;
 
 /// Reports files without a header comment, and files and functions that are too long.
-#[must_use]
 pub fn check(repository: &Repository) -> Vec<Finding> {
     repository.ending_in(".rs").flat_map(|(path, text)| check_file(path, text)).collect()
 }

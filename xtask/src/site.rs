@@ -10,9 +10,7 @@ const TARGET: &str = "wasm32-unknown-unknown";
 const MODULE: &str = "lab.wasm";
 
 /// Writes the site to `site`, which must be new, empty, or hold an earlier build.
-///
-/// # Errors
-/// If `site` holds other files, the target is not installed, or building or writing fails.
+/// Fails if `site` holds other files, the target is not installed, or building or writing fails.
 pub fn build(root: &Path, site: &Path) -> Result<(), Box<dyn Error>> {
     let has_files = fs::read_dir(site).is_ok_and(|mut entries| entries.next().is_some());
     if site.is_file() || (has_files && !site.join(MODULE).exists()) {

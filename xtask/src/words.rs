@@ -19,7 +19,6 @@ const MACHINE: &[(&str, &str)] =
     &[("/ho", "me/"), ("/ro", "ot/"), ("/Us", "ers/"), ("/wo", "rk/"), ("C:", "\\")];
 
 /// Reports each line that has such a word.
-#[must_use]
 pub fn check(repository: &Repository) -> Vec<Finding> {
     let texts = ENDINGS.iter().flat_map(|ending| repository.ending_in(ending));
     texts.flat_map(|(path, text)| check_text(path, text)).collect()

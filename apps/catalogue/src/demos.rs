@@ -16,7 +16,6 @@ pub enum Build {
 
 impl Build {
     /// The program's name.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Protocols => "protocols",
@@ -26,7 +25,6 @@ impl Build {
     }
 
     /// The program's features in the package `synod`.
-    #[must_use]
     pub fn features(self) -> &'static str {
         match self {
             Self::Protocols => "demo",
@@ -37,9 +35,7 @@ impl Build {
 }
 
 /// The system whose demo `typed` names.
-///
-/// # Errors
-/// As [`resolve`].
+/// Errors: as [`resolve`].
 pub fn find_demo(typed: &str) -> Result<&'static System, NameError> {
     let names = Vec::from_iter(SYSTEMS.iter().map(|system| system.name));
     let name = resolve(typed, &names, |system| Some(system.name))?;
@@ -47,7 +43,6 @@ pub fn find_demo(typed: &str) -> Result<&'static System, NameError> {
 }
 
 /// The text that lists the demos of `command`.
-#[must_use]
 pub fn demo_list(command: &str) -> String {
     let rows = SYSTEMS.iter().map(|system| format!("  {:17}{}\n", system.name, system.title));
     format!(

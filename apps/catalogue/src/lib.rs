@@ -40,13 +40,11 @@ pub struct System {
 
 impl System {
     /// The system that the lab opens for this row.
-    #[must_use]
     pub fn lab_system(&self) -> Option<&'static str> {
         self.lab.first().map(|(system, _)| *system)
     }
 
     /// The subject that the simulator runs for this row.
-    #[must_use]
     pub fn subject(&self) -> Option<&'static str> {
         self.subjects.first().copied()
     }

@@ -30,9 +30,7 @@ enum Cause {
 
 /// Returns the one of a tool's `entries` that `typed` means. Letter case, hyphens, underscores and
 /// spaces are ignored. `entry_of` gives the tool's entry for a system, such as [`System::subject`].
-///
-/// # Errors
-/// The name is unknown or ambiguous, or the tool lacks that system.
+/// Errors: the name is unknown or ambiguous, or the tool lacks that system.
 pub fn resolve(
     typed: &str,
     entries: &[&'static str],
@@ -68,7 +66,6 @@ pub fn resolve(
 }
 
 /// Whether `typed` is a name of a system, or near one.
-#[must_use]
 pub fn resembles_a_name(typed: &str) -> bool {
     !nearest(&normalise(typed), SYSTEMS.iter().flat_map(System::names)).is_empty()
 }

@@ -31,7 +31,6 @@ const HOSTS_VARIABLE: &str = "SYNOD_CONSOLE_HOSTS";
 
 /// The console's routes, for [`HttpServer::with_console`](synod_http::HttpServer::with_console).
 /// Call this after the node's [`Connector`](synod_tls::Connector) is installed.
-#[must_use]
 pub fn routes() -> ConsoleRoutes {
     let mut console = ConsoleRoutes::default();
     console.public = files::routes().merge(session::routes());

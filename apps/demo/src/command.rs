@@ -48,9 +48,7 @@ pub struct DemoArgs {
 }
 
 /// Runs the command.
-///
-/// # Errors
-/// If the name is unknown, or a demo fails.
+/// Fails if the name is unknown, or a demo fails.
 pub fn run(args: &DemoArgs) -> Result<Exit> {
     if let Some(file) = &args.save_guest {
         return save_guest(file);

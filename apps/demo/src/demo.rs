@@ -53,7 +53,6 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    /// The lines that are JSON.
     pub(crate) fn json_lines(&self) -> Vec<Value> {
         self.text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
     }

@@ -25,7 +25,6 @@ pub use synod_service::backup::Chunks;
 use crate::{SERVICES, Service};
 
 /// The services that a backup of this node includes or leaves out.
-#[must_use]
 pub fn sources(node: &AnyNode, engine: EngineName, services: &[Service]) -> Sources {
     let held = services.iter().filter(|service| left_out(service).is_none());
     let held = held.filter_map(|service| Some((service.name, node.freezer(service.group)?)));
@@ -34,7 +33,6 @@ pub fn sources(node: &AnyNode, engine: EngineName, services: &[Service]) -> Sour
 }
 
 /// The manifest's entry for a service whose replicated state is not saved.
-#[must_use]
 pub fn left_out(service: &Service) -> Option<LeftOut> {
     let instead = match service.declaration.without_backup {
         Some(why) => why.into(),
@@ -47,7 +45,6 @@ pub fn left_out(service: &Service) -> Option<LeftOut> {
 }
 
 /// Returns summary figures of a state, such as its number of keys.
-#[must_use]
 pub fn facts(frozen: &Frozen) -> Map<String, Value> {
     SERVICES
         .iter()
@@ -69,18 +66,14 @@ impl Loaded {
     /// The log continues at index `now_us`. The old cluster, or an earlier restored one, may have
     /// advanced beyond the backup, but no cluster applies an entry every microsecond. No index or
     /// session is therefore issued twice.
-    ///
-    /// # Errors
-    /// If this program cannot decode the chunks.
+    /// Fails if this program cannot decode the chunks.
     pub fn read(held: &Held, chunks: Chunks<'_>, now_us: u64) -> Result<Self, String> {
         Self::read_awaiting(held, chunks, now_us, &[])
     }
 
     /// Like [`read`](Self::read), for a cluster that must still get the data of the `unrestored`
     /// services.
-    ///
-    /// # Errors
-    /// If this program cannot decode the chunks.
+    /// Fails if this program cannot decode the chunks.
     pub fn read_awaiting(
         held: &Held,
         chunks: Chunks<'_>,
@@ -102,14 +95,12 @@ impl Loaded {
     }
 
     /// A line for the operator who restores the service. `{synod}` stands for the program.
-    #[must_use]
     pub fn hint(&self) -> Option<&'static str> {
         self.service.declaration.backup.hint
     }
 
     /// Whether the state's epoch is valid for this engine. The epochs of Multi-Paxos are large
     /// numbers, and those of ZAB small.
-    #[must_use]
     pub fn fits(&self, engine: EngineName) -> bool {
         with_engine!(engine, Log => self.state.epoch <= Log::LATEST_EPOCH)
     }
@@ -127,9 +118,7 @@ pub struct Converted {
 }
 
 /// Reads a snapshot file or a data directory of etcd itself.
-///
-/// # Errors
-/// A message for the operator.
+/// The error is a message for the operator.
 #[cfg(feature = "etcd")]
 pub fn convert_etcd(path: &Path) -> Result<Converted, String> {
     use synod_http::backup::WITHOUT_TLS;
@@ -178,18 +167,14 @@ pub fn convert_etcd(path: &Path) -> Result<Converted, String> {
 }
 
 /// Refuses the files of etcd, for which this program lacks the feature.
-///
-/// # Errors
-/// Always.
+/// Errors: always.
 #[cfg(not(feature = "etcd"))]
 pub fn convert_etcd(path: &Path) -> Result<Converted, String> {
     Err(format!("{} is of etcd, and this program was built without `etcd`", path.display()))
 }
 
 /// Creates the data directory of a founding member whose services start with these states.
-///
-/// # Errors
-/// As [`restore_founder`].
+/// Errors: as [`restore_founder`].
 pub fn found(file: &Node, loaded: &[Loaded]) -> Result<(), StartError> {
     let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let config = NodeConfig {

@@ -26,9 +26,7 @@ pub use volumes::{check_volumes, volumes_in, volumes_of};
 
 /// Starts the node with this `file`, which hosts `services`. The key-value store starts as `store`.
 /// The caller opens the services' fronts, and the [gate](synod_cluster::gate).
-///
-/// # Errors
-/// As [`synod_runtime::start_mixed`]; [`StartError::Io`] if a service cannot use what it finds in the
+/// Errors: as [`synod_runtime::start_mixed`]; [`StartError::Io`] if a service cannot use what it finds in the
 /// node's directory.
 pub fn start(
     file: &Node,

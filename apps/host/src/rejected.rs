@@ -6,9 +6,7 @@ use synod_engine::GroupId;
 use synod_error::{ErrorMessage, message};
 
 /// Checks that the node in `dir` was not stopped while it replaced a replica, other than that of `except`.
-///
-/// # Errors
-/// If the directory has the runtime's file `rejected-GROUP`. Its snapshot may then hold a wrong state.
+/// Fails if the directory has the runtime's file `rejected-GROUP`. Its snapshot may then hold a wrong state.
 pub fn check_not_rejected(dir: &Path, except: Option<GroupId>) -> Result<(), ErrorMessage> {
     match synod_runtime::survivor::rejection_marker(dir, except) {
         None => Ok(()),

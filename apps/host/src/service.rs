@@ -32,39 +32,32 @@ impl Service {
     }
 
     /// Everything that the service declares.
-    #[must_use]
     pub fn declaration(&self) -> &'static synod_service::Service {
         self.declaration
     }
 
     /// The service's HTTP routes, if `node` hosts it and it has no server of its own.
-    #[must_use]
     pub fn shown(&self, node: &AnyNode) -> Option<Hosted> {
         (self.declaration.shown)(node, self.group)
     }
 
     /// The name of another service that a node must host together with this one.
-    #[must_use]
     pub fn requires(&self) -> Option<&'static str> {
         self.declaration.profile.requires
     }
 
     /// Looks up a service by name.
-    #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         SERVICES.iter().copied().find(|service| service.name == name)
     }
 
     /// The way to save and write back the service's data outside the log, if it has any.
-    #[must_use]
     pub fn external_data(&self) -> Option<ExternalData> {
         (self.declaration.offline.external_data)()
     }
 
     /// The services that the node with this file hosts.
-    ///
-    /// # Errors
-    /// If the file names one that this program lacks, or omits one that another requires.
+    /// Fails if the file names one that this program lacks, or omits one that another requires.
     pub fn hosted_by(file: &Node) -> Result<Vec<Self>, String> {
         if file.joins_all_services() {
             return Ok(SERVICES.to_vec());
@@ -90,9 +83,7 @@ impl Service {
     }
 
     /// Validates the service's configuration on the node with this file. Changes nothing.
-    ///
-    /// # Errors
-    /// A message for the operator.
+    /// The error is a message for the operator.
     pub fn check(&self, file: &Node) -> Result<(), String> {
         self.declaration.check(file)
     }
@@ -104,9 +95,7 @@ pub fn declare_services() {
 }
 
 /// Makes the data of every service in `dir` usable under the directory's new identity.
-///
-/// # Errors
-/// A message for the operator.
+/// The error is a message for the operator.
 pub fn adopt_identity(dir: &Path, identity: &Identity) -> Result<(), String> {
     SERVICES.iter().try_for_each(|service| {
         let adopted =

@@ -8,7 +8,6 @@ use synod_runtime::volumes::{VolumeFault, Volumes};
 use crate::Service;
 
 /// The volumes of the node in `dir`, with those of `services`.
-#[must_use]
 pub fn volumes_in(dir: &Path, services: &[Service]) -> Volumes {
     let declared = services.iter().flat_map(|service| {
         (service.declaration.volumes)(dir).into_iter().map(|volume| volume.used_by(service.name))
@@ -17,16 +16,13 @@ pub fn volumes_in(dir: &Path, services: &[Service]) -> Volumes {
 }
 
 /// The volumes of the node with this file.
-#[must_use]
 pub fn volumes_of(file: &Node) -> Volumes {
     // The check of the services reports an unknown one.
     volumes_in(&file.dir, &Service::hosted_by(file).unwrap_or_default())
 }
 
 /// Checks the volumes of the node with this file, as its start does. Changes nothing.
-///
-/// # Errors
-/// The first volume that prevents the start.
+/// Errors: the first volume that prevents the start.
 pub fn check_volumes(file: &Node) -> Result<(), VolumeFault> {
     volumes_of(file).check_start(file.cluster(), file.id(), file.join)
 }

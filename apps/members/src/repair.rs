@@ -121,7 +121,6 @@ fn replace_volumes(args: &RepairArgs) -> Result<Exit> {
 
 /// The first damage in the log or the snapshots of a stopped node. `None` also if the directory
 /// cannot be examined.
-#[must_use]
 pub fn find_damage(dir: &Path) -> Option<Damage> {
     let lock = Lock::take_existing(dir).ok()?;
     examine(&lock, &Kinds::of(&lock).ok()?).ok()?.damage.into_iter().next()

@@ -174,13 +174,11 @@ impl NodesArgs {
 
 impl RestoreArgs {
     /// The member to create, if `--data-dir` is given.
-    #[must_use]
     pub fn member(&self) -> Option<&MemberArgs> {
         self.member.data_dir.is_some().then_some(&self.member)
     }
 
     /// Whether the output is JSON.
-    #[must_use]
     pub fn is_json(&self) -> bool {
         self.json
     }

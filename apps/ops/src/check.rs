@@ -31,9 +31,7 @@ const CHECKS: [(&str, Check); 6] = [
 ];
 
 /// Checks the node of the file at `path`.
-///
-/// # Errors
-/// If the node would not start.
+/// Fails if the node would not start.
 pub fn check(path: &Path, node: &Node) -> Result<Exit> {
     let mut problems = 0;
     for (name, check) in CHECKS {

@@ -12,9 +12,7 @@ use crate::RestoreArgs;
 use crate::saved::{self, Purpose, Reader};
 
 /// The keys and the users in the backup that `args` name, as they were saved.
-///
-/// # Errors
-/// If the backup is damaged, or holds another service.
+/// Fails if the backup is damaged, or holds another service.
 pub fn read_for_member(args: &RestoreArgs) -> Result<(Store, Rights)> {
     let file = args.file();
     let path = if file.is_dir() { saved::choose(file, Purpose::Restore)? } else { file.into() };

@@ -72,9 +72,7 @@ pub struct Backups {
 
 impl Backups {
     /// Reads and checks the node's settings. Changes nothing.
-    ///
-    /// # Errors
-    /// If `[backup]` is invalid, or a file with settings is unreadable.
+    /// Fails if `[backup]` is invalid, or a file with settings is unreadable.
     pub fn of(node: &Node) -> Result<Self> {
         let invalid = |why| Failure::usage(format!("[{BACKUP}] {why}; nothing was changed"));
         let table = node.settings(BACKUP).map_err(Failure::usage)?;
@@ -85,9 +83,7 @@ impl Backups {
     }
 
     /// Starts the schedule, which runs until the process ends. Call it before `server` serves.
-    ///
-    /// # Errors
-    /// If no thread can be started.
+    /// Fails if no thread can be started.
     pub fn start(self, server: &HttpServer, sources: Sources, reserve: DiskReserve) -> Result<()> {
         let Some(schedule) = self.schedule else {
             server.configure_backups(self.settings, self.restored_from, None);

@@ -28,7 +28,6 @@ struct States {
     manifest: Manifest,
     /// The states that the backup holds, in the order of the manifest.
     held: Vec<Frozen>,
-    /// The logs of the other services.
     others: Vec<(Service, StoredLog)>,
 }
 

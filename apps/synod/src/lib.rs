@@ -32,7 +32,6 @@ const VERSION: &str = env!("SYNOD_VERSION");
 const LONG_VERSION: &str = concat!(env!("SYNOD_VERSION"), "\nfeatures: ", env!("BUILT_FEATURES"));
 
 /// Runs the command line of this process.
-#[must_use]
 pub fn main() -> ExitCode {
     let code = run();
     synod_logging::finish();

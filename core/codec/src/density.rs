@@ -13,9 +13,7 @@ use crate::Malformed;
 
 /// Checks that an encoded `T` has at most `max_bytes` outside its strings and byte strings. Decodes
 /// no further than that, and leaves other faults to [`decode`](crate::decode).
-///
-/// # Errors
-/// [`Malformed`] if the value has more.
+/// Fails with [`Malformed`] if the value has more.
 pub fn check_density<T: DeserializeOwned>(bytes: &[u8], max_bytes: usize) -> Result<(), Malformed> {
     if bytes.len() <= max_bytes {
         return Ok(());

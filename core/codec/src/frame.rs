@@ -73,9 +73,7 @@ pub fn end(start: usize, out: &mut [u8]) {
 }
 
 /// Takes the next frame out of `buffer`; `None` if it is not complete yet.
-///
-/// # Errors
-/// [`FrameError`]; the stream cannot be read any further and must be closed.
+/// Fails with [`FrameError`]; the stream cannot be read any further and must be closed.
 pub fn read(buffer: &mut BytesMut, max_payload_bytes: usize) -> Result<Option<Frame>, FrameError> {
     let Some(length) = buffer.first_chunk::<LENGTH_BYTES>() else { return Ok(None) };
     let length = u32::from_le_bytes(*length) as usize;
@@ -108,7 +106,6 @@ pub fn read(buffer: &mut BytesMut, max_payload_bytes: usize) -> Result<Option<Fr
 
 /// Parses bytes that hold exactly one frame, such as a datagram, without copying. Returns the kind,
 /// group and payload, or `None` for any other bytes.
-#[must_use]
 pub fn exactly(bytes: &[u8]) -> Option<(u8, u32, &[u8])> {
     let (length, body) = bytes.split_first_chunk()?;
     let (checksum, rest) = body.split_first_chunk()?;

@@ -3,13 +3,11 @@
 use xxhash_rust::xxh3::{Xxh3, xxh3_64, xxh3_64_with_seed};
 
 /// Hash of `bytes`.
-#[must_use]
 pub fn hash(bytes: &[u8]) -> u64 {
     xxh3_64(bytes)
 }
 
 /// Hash of `bytes` that also depends on `previous`, the hash of what came before.
-#[must_use]
 pub fn hash_chained(previous: u64, bytes: &[u8]) -> u64 {
     xxh3_64_with_seed(bytes, previous)
 }
@@ -25,7 +23,6 @@ impl Hash {
     }
 
     /// The hash of all pieces so far.
-    #[must_use]
     pub fn finish(&self) -> u64 {
         self.0.digest()
     }

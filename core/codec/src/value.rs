@@ -24,9 +24,7 @@ pub fn try_encode<T: Serialize + ?Sized>(value: &T) -> Option<Vec<u8>> {
 
 /// Decodes the value in `bytes`. Allocates at most a multiple of their length, which depends on the
 /// type: see [`check_density`](crate::check_density).
-///
-/// # Errors
-/// [`Malformed`] if the bytes are not exactly one value.
+/// Fails with [`Malformed`] if the bytes are not exactly one value.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Malformed> {
     match postcard::take_from_bytes(bytes) {
         Ok((value, [])) => Ok(value),

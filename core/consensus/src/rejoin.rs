@@ -32,7 +32,6 @@ synod_engine::rules! {
 /// The exchange of one incarnation of a node for another.
 #[derive(Clone, Debug)]
 pub struct Rejoin {
-    /// The node.
     pub node: NodeId,
     /// The incarnation whose data is damaged.
     pub damaged: Incarnation,
@@ -68,7 +67,6 @@ pub enum Obstacle {
 
 /// Finds the leader among the `reports` of one group, if a majority follows it. The membership of
 /// any other node may be out of date.
-#[must_use]
 pub fn confirmed_leader<'a>(reports: &[&'a Status]) -> Option<&'a Status> {
     let leaders = reports.iter().filter(|report| report.role == Role::Leader);
     let leader = *leaders.max_by_key(|report| report.epoch)?;
@@ -89,7 +87,6 @@ pub fn confirmed_leader<'a>(reports: &[&'a Status]) -> Option<&'a Status> {
 }
 
 /// Whether the members that are not `damaged` can form a majority, if all of them run.
-#[must_use]
 pub fn can_have_majority(members: &Membership, damaged: &[NodeId]) -> bool {
     members.quorum().is_quorum(|node| !damaged.contains(&node) && !members.is_arbiter(node))
 }
@@ -99,7 +96,6 @@ impl Rejoin {
     ///
     /// `leaders` has the [`confirmed_leader`] of each group. The first group is the cluster's, whose
     /// members the others copy.
-    #[must_use]
     pub fn while_damaged(&self, leaders: &[Option<&Status>], rules: impl Rules) -> Step {
         if !rules.keeps_data_until_replaced() {
             return Step::Proceed;
@@ -148,7 +144,6 @@ impl Rejoin {
 
     /// The next step of the successor, which `votes` if the damaged incarnation did.
     /// [`Step::Proceed`] means that it has its role in every group of `leaders`.
-    #[must_use]
     pub fn as_successor(
         &self,
         votes: bool,

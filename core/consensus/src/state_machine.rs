@@ -77,9 +77,7 @@ pub trait StateMachine: Sized {
 
     /// Builds a state machine from snapshot chunks, configured like this one. Lengths are checked
     /// against a limit before memory is allocated.
-    ///
-    /// # Errors
-    /// [`RestoreError`] if the chunks are not a valid snapshot.
+    /// Fails with [`RestoreError`] if the chunks are not a valid snapshot.
     fn restore(&self, chunks: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError>;
 
     /// Called once when a restored state machine takes the place of the old one. A machine that shares

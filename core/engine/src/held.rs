@@ -8,7 +8,6 @@ pub struct Position(pub u64);
 
 impl Position {
     /// The position after one more record.
-    #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0 + 1)
     }
@@ -63,13 +62,11 @@ impl<T> HeldQueue<T> {
     }
 
     /// The number of held effects.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.queue.len()
     }
 
     /// Whether no effect is held.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }

@@ -33,7 +33,7 @@ mod link;
 mod message;
 
 pub use founder::{Founder, Step};
-pub use link::{Standpoint, Regard, link};
+pub use link::{Regard, Standpoint, link};
 pub use message::{Answer, Ballot, Request, Stage, State};
 
 synod_engine::rules! {

@@ -27,7 +27,6 @@ pub enum Regard {
 /// The stage that both nodes have once they are linked. `None` if they must stay apart.
 ///
 /// The caller also checks incarnations, which distinguish a late founder from an emptied one.
-#[must_use]
 pub fn link(own: Standpoint, peer: Standpoint, rules: impl Rules) -> Option<Stage> {
     if !rules.links_need_one_founding() {
         return Some(own.stage);

@@ -68,7 +68,6 @@ pub struct NodeHealth {
 
 impl NodeHealth {
     /// The problem of a node that serves no client until its cluster's upgrade is finished.
-    #[must_use]
     pub fn closed_gate(&self) -> Option<&Problem> {
         let mut problems = self.services.values().flat_map(|service| &service.health.problems);
         problems.find(|problem| {

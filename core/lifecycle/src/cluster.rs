@@ -88,7 +88,6 @@ impl ClusterState {
     }
 
     /// Whether services should wait for `node` instead of replacing its data and tasks.
-    #[must_use]
     pub fn is_restarting(&self, node: NodeId) -> bool {
         self.restarting.contains_key(&node) && !self.draining.contains(&node)
     }

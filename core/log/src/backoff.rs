@@ -79,7 +79,6 @@ impl Backoff {
     }
 
     /// The multiplier of the timeout. One slow election does not raise it: a single stall explains that.
-    #[must_use]
     pub fn factor(&self) -> u32 {
         1 << self.slow_elections.saturating_sub(1)
     }

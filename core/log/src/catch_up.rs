@@ -48,7 +48,6 @@ impl CatchUp {
     }
 
     /// Whether the follower keeps up.
-    #[must_use]
     pub fn has_caught_up(&self) -> bool {
         self.has_caught_up
     }

@@ -82,9 +82,7 @@ struct Question {
 
 impl FollowerReads {
     /// Queues a read.
-    ///
-    /// # Errors
-    /// [`Refusal::Busy`] if `max_pending` reads are pending.
+    /// Fails with [`Refusal::Busy`] if `max_pending` reads are pending.
     pub fn ask(&mut self, token: Token, max_pending: usize) -> Result<(), Refusal> {
         if self.len >= max_pending {
             return Err(Refusal::Busy);

@@ -55,19 +55,16 @@ impl History {
 
 impl Histories {
     /// The last entry in a node's log.
-    #[must_use]
     pub fn last(&self, id: NodeId) -> Index {
         self.nodes.get(&id).map_or(Index::ZERO, History::last)
     }
 
     /// The epoch of the entry most recently appended to a node's log.
-    #[must_use]
     pub fn last_epoch(&self, id: NodeId) -> Epoch {
         self.nodes.get(&id).map_or(Epoch::default(), |node| node.last_epoch)
     }
 
     /// Whether some log ever held an entry of this epoch at `index`.
-    #[must_use]
     pub fn knows(&self, index: Index, epoch: Epoch) -> bool {
         let known = index.previous().and_then(|offset| self.entries.get(offset.0 as usize));
         known.is_some_and(|known| known.iter().any(|(other, _)| *other == epoch))
@@ -92,9 +89,7 @@ impl Histories {
     }
 
     /// Records that a node appended entries.
-    ///
-    /// # Errors
-    /// A log held a different entry with the same index and epoch, or different entries before it.
+    /// Errors: a log held a different entry with the same index and epoch, or different entries before it.
     pub fn extend(&mut self, id: NodeId, batch: &Batch) -> Result<(), String> {
         let node = self.nodes.entry(id).or_default();
         let epoch = batch.epoch();
@@ -125,9 +120,7 @@ impl Histories {
     }
 
     /// Records that a node's log was replaced by an empty log that starts after `base`.
-    ///
-    /// # Errors
-    /// The snapshot's last entry is not committed.
+    /// Errors: the snapshot's last entry is not committed.
     pub fn rebase(&mut self, id: NodeId, base: Index) -> Result<(), String> {
         // A snapshot holds only committed entries, so the log continues the committed chain.
         let chain = base.previous().map(|offset| self.committed.get(offset.0 as usize));
@@ -147,9 +140,7 @@ impl Histories {
 
     /// Records that a node reported committed entries to its user. The leader reports them first,
     /// in the epoch in which it commits them.
-    ///
-    /// # Errors
-    /// The entries do not follow the last report, are not in the node's log, or differ from those
+    /// Errors: the entries do not follow the last report, are not in the node's log, or differ from those
     /// that other nodes reported.
     pub fn delivered(&mut self, id: NodeId, batch: &Batch, epoch: Epoch) -> Result<(), String> {
         let node = self.nodes.entry(id).or_default();
@@ -186,7 +177,6 @@ impl Histories {
     }
 
     /// The last entry that was committed before `epoch`, if a node's log lacks it.
-    #[must_use]
     pub fn lacks(&self, id: NodeId, epoch: Epoch) -> Option<Index> {
         // Checking the last such entry is enough, because its hash covers the earlier ones.
         let offset = self.committed.iter().rposition(|(_, committed_in)| *committed_in < epoch)?;
@@ -210,9 +200,7 @@ pub struct ForwardedIndexes(BTreeMap<(Epoch, NodeId, u64, u64), Index>);
 
 impl ForwardedIndexes {
     /// Records a leader's answers to the proposals of a follower's lane, from number `first` on.
-    ///
-    /// # Errors
-    /// A proposal was assigned a different index earlier.
+    /// Errors: a proposal was assigned a different index earlier.
     pub fn answered(
         &mut self,
         (epoch, to, lane): (Epoch, NodeId, u64),

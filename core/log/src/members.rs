@@ -85,9 +85,7 @@ impl Members {
     /// Computes the membership after the changes in `changes`. New voters must have caught up with
     /// the log of `leader`, which ends at `last`. Enough voters must respond to commit the change
     /// (Raft's thesis §4.2.1). Arbiters need not catch up, and do not count for the commit.
-    ///
-    /// # Errors
-    /// [`Refusal::BadChange`], [`Refusal::NotCaughtUp`], or [`Refusal::TooFewVoters`].
+    /// Fails with [`Refusal::BadChange`], [`Refusal::NotCaughtUp`], or [`Refusal::TooFewVoters`].
     pub fn changed(
         &self,
         changes: &[Change],

@@ -83,7 +83,6 @@ pub fn narrate<E: Scripted>(
 }
 
 /// The voters that a leader knows to hold everything up to an index.
-#[must_use]
 pub fn holders(status: &Status, stored: Index, index: Index) -> Vec<NodeId> {
     let matched = |node: NodeId| {
         let peer = status.peers.iter().find(|peer| peer.node == node);
@@ -200,7 +199,6 @@ fn one<E: Scripted>(index: Index, epoch: Epoch, payload: &Payload) -> String {
 }
 
 /// Formats an entry for narrated traces: its index, and its epoch in the protocol's notation.
-#[must_use]
 pub fn entry<E: Scripted>(index: Index, epoch: Epoch) -> String {
     format!("{index}@{}", E::spell(epoch))
 }

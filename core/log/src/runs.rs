@@ -14,7 +14,6 @@ pub struct Runs {
 
 impl Runs {
     /// Sum of the sizes of the entries.
-    #[must_use]
     pub fn size_bytes(&self) -> usize {
         self.size_bytes
     }
@@ -25,13 +24,11 @@ impl Runs {
     }
 
     /// The last batch.
-    #[must_use]
     pub fn last(&self) -> Option<&Batch> {
         self.batches.back()
     }
 
     /// The batch that holds `index`.
-    #[must_use]
     pub fn at(&self, index: Index) -> Option<&Batch> {
         self.batches.get(self.position(index)).filter(|batch| batch.first() <= index)
     }
@@ -44,7 +41,6 @@ impl Runs {
     /// The entries from `from` on that fit into one message: all of one epoch, at least one entry,
     /// otherwise at most `max_bytes`. Small batches are joined, so that a lagging follower needs
     /// few messages.
-    #[must_use]
     pub fn run_from(&self, from: Index, max_bytes: usize) -> Option<Batch> {
         let batch = self.at(from)?;
         let run = batch.slice(from..=batch.last())?.head(max_bytes);
@@ -78,7 +74,6 @@ impl Runs {
     }
 
     /// Total size of the entries after `index`, in bytes.
-    #[must_use]
     pub fn size_behind(&self, index: Index) -> usize {
         let from = index.next();
         let size = |batch: &Batch| match batch.first() < from {

@@ -46,9 +46,7 @@ impl StoredLog {
     }
 
     /// Replays a record with entries.
-    ///
-    /// # Errors
-    /// [`Corrupt`], if they leave a gap or their epoch is lower than the one before.
+    /// Fails with [`Corrupt`], if they leave a gap or their epoch is lower than the one before.
     pub fn replay_entries(&mut self, replica: &mut Replica, batch: Batch) -> Result<(), Corrupt> {
         let is_first = self.written.is_empty();
         replica.members.replaced_by(&batch);

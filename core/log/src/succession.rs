@@ -71,9 +71,7 @@ impl Transfer {
     /// Chooses the target of a user's request: the `named` successor, or else the best one.
     /// Requests are not queued: while another request is `under_way`, this one is refused. A
     /// transfer that the leader started itself is overridden.
-    ///
-    /// # Errors
-    /// [`Refusal::Busy`], or [`Refusal::NoSuccessor`].
+    /// Fails with [`Refusal::Busy`], or [`Refusal::NoSuccessor`].
     pub fn choose(
         under_way: Option<&Self>,
         named: Option<NodeId>,
@@ -93,25 +91,21 @@ impl Transfer {
 
     /// Creates a transfer to `successor`. `token` is the user's request, or `None` if the leader
     /// starts it.
-    #[must_use]
     pub fn to(successor: NodeId, token: Option<Token>) -> Self {
         Self { successor, token, due: true, called: false }
     }
 
     /// The target of the transfer.
-    #[must_use]
     pub fn successor(&self) -> NodeId {
         self.successor
     }
 
     /// Whether a user requested the transfer.
-    #[must_use]
     pub fn is_asked(&self) -> bool {
         self.token.is_some()
     }
 
     /// Whether the request `token` started the transfer.
-    #[must_use]
     pub fn is_for(&self, token: Token) -> bool {
         self.token == Some(token)
     }
@@ -129,13 +123,11 @@ impl Transfer {
     }
 
     /// The successor, if it was asked to campaign. It is then the likely next leader.
-    #[must_use]
     pub fn called(&self) -> Option<NodeId> {
         self.called.then_some(self.successor)
     }
 
     /// Ends the transfer once the old leader knows that `leader` leads, or that no node does.
-    #[must_use]
     pub fn end(self, leader: Option<NodeId>) -> Option<Event> {
         let token = self.token?;
         Some(if leader == Some(self.successor) {
@@ -146,13 +138,11 @@ impl Transfer {
     }
 
     /// Ends the transfer because the local user cancelled it.
-    #[must_use]
     pub fn cancel(self) -> Option<Event> {
         self.refused(Refusal::Cancelled)
     }
 
     /// Ends the transfer because the successor did not take over in time.
-    #[must_use]
     pub fn give_up(self) -> Option<Event> {
         self.refused(Refusal::NoSuccessor)
     }

@@ -35,7 +35,6 @@ impl Unapplied {
 
     /// Whether the state machine lags too far to accept more. `entries` is the number of committed,
     /// unapplied entries.
-    #[must_use]
     pub fn lags(&self, bounds: &Bounds, entries: u64) -> bool {
         entries > bounds.max_unapplied_entries || self.size_bytes > bounds.max_unapplied_bytes
     }

@@ -19,7 +19,6 @@ pub struct Window {
 
 impl Window {
     /// Whether one more message may be sent within these bounds.
-    #[must_use]
     pub fn has_room(&self, max_messages: usize, max_bytes: usize) -> bool {
         self.in_flight.len() < max_messages && self.size_bytes < max_bytes
     }
@@ -27,7 +26,6 @@ impl Window {
     /// The heartbeats for which a leader waits longer for an answer, because the messages in flight and
     /// `further_bytes` may be crossing a slow link. Sending them again would only lengthen its queue.
     #[doc(hidden)]
-    #[must_use]
     pub fn transit_heartbeats(&self, further_bytes: usize) -> u32 {
         ((self.size_bytes + further_bytes) / BYTES_PER_HEARTBEAT).min(MAX_TRANSIT_HEARTBEATS) as u32
     }

@@ -66,7 +66,6 @@ pub enum Standing {
 
 impl Standing {
     /// Whether the replica must be saved before the state of another member replaces it.
-    #[must_use]
     pub fn must_keep(&self, is_source_disputed: bool, rules: impl Rules) -> bool {
         // A member that was down has not learned of the dispute, and may have the last right state.
         let may_differ = is_source_disputed || matches!(self, Self::Differs | Self::Disputed(_));
@@ -75,7 +74,6 @@ impl Standing {
 }
 
 /// The verdict on the replica of `me`. The hashes in `reports` must be of one index and one encoding.
-#[must_use]
 pub fn judge(
     me: NodeId,
     members: &Membership,

@@ -37,7 +37,6 @@ pub trait Duties<S: StateMachine>: Sized {
     /// node refuses the writes of clients, for lack of space or because it is overloaded.
     const USES_DISK_RESERVE: bool = true;
 
-    /// The names of the duties' timers.
     type Timer: Copy + Ord;
 
     /// The command that begins the duties of `epoch`. `None` if [none is needed](Self::has_begun).

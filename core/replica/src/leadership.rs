@@ -16,7 +16,6 @@ pub struct Leadership {
 
 impl Leadership {
     /// The epoch in which this node leads, if it does.
-    #[must_use]
     pub fn leading_epoch(&self) -> Option<Epoch> {
         (self.role == Role::Leader).then_some(self.epoch)
     }

@@ -32,14 +32,12 @@ impl<T: Copy + Ord> Orders<T> {
     }
 
     /// The epoch in which this node leads: each command of its duties carries it.
-    #[must_use]
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
     /// The time of the current batch of work, on the node's monotonic clock. Only differences
     /// between two such times on one node have a meaning.
-    #[must_use]
     pub fn now(&self) -> Instant {
         self.now
     }

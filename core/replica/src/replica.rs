@@ -34,9 +34,7 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
     }
 
     /// Applies a batch and answers the callers in `own`.
-    ///
-    /// # Errors
-    /// The batch does not directly follow the last applied entry. Nothing changed.
+    /// Errors: the batch does not directly follow the last applied entry. Nothing changed.
     ///
     /// # Panics
     /// If `own` is not in index order, or names an entry outside the batch.
@@ -84,9 +82,7 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
     }
 
     /// Checks that a read which is ready at `index` can be answered.
-    ///
-    /// # Errors
-    /// Some entries up to `index` are not applied.
+    /// Errors: some entries up to `index` are not applied.
     pub fn reaches(&self, index: Index) -> Result<(), Violation> {
         // Every write that was acknowledged before the read began is at or below the read index.
         // Any state from there on gives a linearizable answer (Raft thesis §6.4).
@@ -106,9 +102,7 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
     }
 
     /// Replaces the state with that of a snapshot.
-    ///
-    /// # Errors
-    /// The snapshot is older than the applied index. Nothing changed.
+    /// Errors: the snapshot is older than the applied index. Nothing changed.
     pub fn install(&mut self, snapshot: Snapshot, state: S) -> Result<(), Violation> {
         // Going back would hide writes that readers have already seen.
         if snapshot.index < self.applied {
@@ -186,9 +180,7 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
 
 impl<S: StateMachine, D: InteractiveDuties<S>> Replica<S, D> {
     /// Delivers an input that was sent for `run`.
-    ///
-    /// # Errors
-    /// That run has ended. The input was dropped.
+    /// Errors: that run has ended. The input was dropped.
     pub fn receive(&mut self, run: Run, input: D::Input) -> Result<(), NotLeader> {
         // An input may refer to volatile state of its run, which a later run does not have.
         let is_current = self.run() == Some(run);

@@ -23,7 +23,6 @@ pub struct AccessKey(Digest);
 
 impl AccessKey {
     /// Makes a key of random bytes.
-    #[must_use]
     pub fn new(mut random: Digest) -> Self {
         random[..MARK.len()].copy_from_slice(MARK);
         Self(random)
@@ -33,7 +32,6 @@ impl AccessKey {
         digest.starts_with(MARK).then_some(Self(*digest))
     }
 
-    /// The digests of all keys with this id.
     pub(crate) fn digests(id: &str) -> Option<RangeInclusive<Digest>> {
         let number = u64::from_str_radix(id.strip_prefix(ID_PREFIX)?, 16).ok()?;
         let [first, last] = [0, u8::MAX].map(|filler| {
@@ -45,19 +43,16 @@ impl AccessKey {
     }
 
     /// The name that clients send.
-    #[must_use]
     pub fn id(&self) -> String {
         format!("{ID_PREFIX}{}", hex::encode(&self.0[MARK.len()..ID_END]).to_uppercase())
     }
 
     /// The secret with which clients sign.
-    #[must_use]
     pub fn secret(&self) -> String {
         hex::encode(&self.0[ID_END..])
     }
 
     /// The digest of the key's token.
-    #[must_use]
     pub fn digest(&self) -> Digest {
         self.0
     }

@@ -20,7 +20,6 @@ pub struct KeyRange {
 
 impl KeyRange {
     /// The keys that `permission` applies to; `None` if it is for another service.
-    #[must_use]
     pub fn of(permission: &Permission) -> Option<Self> {
         if ![KV, "*"].contains(&permission.service.as_str()) {
             return None;
@@ -77,7 +76,6 @@ pub struct KeySet(Vec<(Vec<u8>, Option<Vec<u8>>)>);
 
 impl KeySet {
     /// The keys to which any of these permissions and grants allows a request of this kind.
-    #[must_use]
     pub fn allowed(kind: Kind, permissions: &[Permission], grants: &[KeyGrant]) -> Self {
         let permitted =
             permissions.iter().filter(|other| [kind, Kind::Admin].contains(&other.kind));
@@ -105,7 +103,6 @@ impl KeySet {
     }
 
     /// Whether the set contains all of these keys. [`Names::One`] is a single key.
-    #[must_use]
     pub fn contains(&self, names: Names<'_>) -> bool {
         let start = match names {
             Names::Any => return !self.0.is_empty(),

@@ -82,7 +82,6 @@ pub struct Standing {
 
 impl Standing {
     /// Whether the user may make a request that requires `need`.
-    #[must_use]
     pub fn allows(&self, need: Need<'_>) -> bool {
         self.permissions.iter().any(|permission| permission.covers(need))
             || need.service == KV
@@ -110,19 +109,16 @@ impl Default for Rights {
 
 impl Rights {
     /// The hash of a user's password.
-    #[must_use]
     pub fn password(&self, user: &str) -> Option<Password> {
         self.users.get(user)?.password
     }
 
     /// The owner of the token with this hash.
-    #[must_use]
     pub fn bearer(&self, digest: &Digest) -> Option<&str> {
         self.bearers.get(digest).map(String::as_str)
     }
 
     /// The access key with this id, and its owner.
-    #[must_use]
     pub fn access_key(&self, id: &str) -> Option<(&str, AccessKey)> {
         let (digest, user) = self.bearers.range(AccessKey::digests(id)?).next()?;
         Some((user, AccessKey::of(digest)?))
@@ -134,7 +130,6 @@ impl Rights {
     }
 
     /// The permissions of `name`; `None` if there is no such user, or the proof is no longer valid.
-    #[must_use]
     pub fn standing(&self, name: &str, proof: &Proof) -> Option<Standing> {
         let user = self.users.get(name)?;
         let expires_s = match proof {

@@ -101,7 +101,6 @@ impl<E: Explored, I: Folds<E>> From<Scope<E, I>> for Exploration {
 impl Exploration {
     /// Visits every reachable state until a check fails. Periodically calls `progress` with the
     /// number of states.
-    #[must_use]
     pub fn explore(&self, limits: Limits, progress: &mut dyn FnMut(usize)) -> Findings {
         self.explore_while(limits, &mut |states| {
             progress(states);
@@ -111,7 +110,6 @@ impl Exploration {
 
     /// Like `explore`, but stops when `goes_on` returns false. It is called periodically with the
     /// number of states.
-    #[must_use]
     pub fn explore_while(
         &self,
         limits: Limits,
@@ -178,30 +176,24 @@ impl Exploration {
 
     /// Whether the scope has a liveness goal. Without one, histories cannot begin from a settled
     /// state either.
-    #[must_use]
     pub fn has_goal(&self) -> bool {
         self.0.has_goal()
     }
 
     /// Describes the nodes' actions at start. Every history begins after them.
-    #[must_use]
     pub fn beginning(&self) -> Vec<String> {
         self.0.beginning()
     }
 
     /// Replays a history and describes the result of each command.
-    ///
-    /// # Errors
-    /// [`Impossible`] if a command cannot happen in this cluster.
+    /// Fails with [`Impossible`] if a command cannot happen in this cluster.
     pub fn follow(&self, commands: &[String]) -> Result<Followed, Impossible> {
         self.0.follow(commands)
     }
 
     /// For a history that ends in [`End::Late`](crate::End::Late), the further commands that lead
     /// to the violation. Empty for any other history.
-    ///
-    /// # Errors
-    /// [`Impossible`] if a command cannot happen in this cluster.
+    /// Fails with [`Impossible`] if a command cannot happen in this cluster.
     pub fn continuation(&self, commands: &[String]) -> Result<Vec<String>, Impossible> {
         self.0.continuation(commands)
     }

@@ -9,7 +9,6 @@ impl Exploration {
     /// Finds two histories that end in equal fingerprints but have different successors, which
     /// shows that a fingerprint omits relevant state. Returns `None` if there are none among the
     /// first `states` states.
-    #[must_use]
     pub fn twins(&self, states: usize) -> Option<[Vec<String>; 2]> {
         let cluster = &*self.0;
         let mut seen = HashMap::new();

@@ -126,9 +126,7 @@ impl Founding {
     }
 
     /// The founding of the data directory `dir`, if it has one.
-    ///
-    /// # Errors
-    /// If the file that names it cannot be read.
+    /// Fails if the file that names it cannot be read.
     pub fn stored(dir: &Path) -> io::Result<Option<FoundingId>> {
         Ok(file::read(dir)?.and_then(|state| state.stage.id()))
     }
@@ -139,9 +137,7 @@ impl Founding {
     }
 
     /// Lets the restored only member in `dir` start although its configured peers belong to the lost cluster.
-    ///
-    /// # Errors
-    /// If the file cannot be written.
+    /// Fails if the file cannot be written.
     pub fn waive(dir: &Path) -> io::Result<()> {
         file::write(dir, State::new(Stage::Unnamed))
     }
@@ -163,7 +159,6 @@ impl Founding {
 
     /// The id, which never changes once it is known. A cluster of an earlier release has none
     /// until all members are upgraded.
-    #[must_use]
     pub fn id(&self) -> Option<FoundingId> {
         self.stage().id()
     }
@@ -176,19 +171,16 @@ impl Founding {
     }
 
     /// Whether the node has a new directory, and has neither founded nor joined a cluster.
-    #[must_use]
     pub fn is_pending(&self) -> bool {
         self.stage() == Stage::Pending
     }
 
     /// Whether the node is pending, knows of no cluster, and was not told to found one.
-    #[must_use]
     pub fn awaits_request(&self) -> bool {
         self.is_pending() && !self.0.may_propose.load(Relaxed) && lock(&self.0.witness).is_none()
     }
 
     /// The reason why a pending node founds nothing, with advice.
-    #[must_use]
     pub fn obstacle(&self) -> Option<String> {
         let dir = self.0.dir.as_ref()?.display();
         let Some(NodeId(witness)) = *lock(&self.0.witness) else {
@@ -216,7 +208,6 @@ impl Founding {
     }
 
     /// The peers that answer with another founding.
-    #[must_use]
     pub fn foreign(&self) -> Vec<(NodeId, FoundingId)> {
         let mut foreign = lock(&self.0.foreign);
         foreign.retain(|_, (_, seen)| seen.elapsed() < FOREIGN_TIMEOUT);

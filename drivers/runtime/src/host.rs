@@ -99,7 +99,6 @@ impl<E: Engine> Host<E> {
     }
 
     /// Includes `group` in the log output of each step, for nodes with several groups.
-    #[must_use]
     pub(crate) fn one_of_many(self, group: GroupId) -> Self {
         Self { group: Some(group), ..self }
     }

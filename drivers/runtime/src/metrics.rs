@@ -227,7 +227,6 @@ pub struct IoMetrics {
 
 impl crate::AnyNode {
     /// The metrics of the node's disk and links. `None` if the node has stopped.
-    #[must_use]
     pub fn io_metrics(&self) -> Option<IoMetrics> {
         let metrics = &self.net.upgrade()?.metrics;
         Some(IoMetrics {

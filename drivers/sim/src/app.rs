@@ -76,20 +76,16 @@ pub struct AppContext<'a, E: Engine, A: App<E>> {
 }
 
 impl<E: Engine, A: App<E>> AppContext<'_, E, A> {
-    /// This node.
-    #[must_use]
     pub fn node(&self) -> NodeId {
         self.node.id
     }
 
     /// The number of times that this node has started.
-    #[must_use]
     pub fn start_count(&self) -> u32 {
         self.node.start_count
     }
 
     /// Virtual time since the run began.
-    #[must_use]
     pub fn now(&self) -> Duration {
         Duration::from_nanos(self.world.now)
     }
@@ -156,7 +152,6 @@ impl<E: Engine, A: App<E>> AppContext<'_, E, A> {
     }
 
     /// The bytes of a durable blob of this node.
-    #[must_use]
     pub fn blob(&self, blob: Blob) -> Option<&Pieces> {
         self.node.blobs.get(blob)
     }
@@ -170,13 +165,11 @@ impl<E: Engine, A: App<E>> AppContext<'_, E, A> {
     /// This node's durable records from `first` to `last`. Record 1 is the first that the running
     /// engine replayed or, if there was none, persisted. `None` if a checkpoint has dropped some of
     /// them.
-    #[must_use]
     pub fn records(&self, first: u64, last: u64) -> Option<&[E::Record]> {
         self.records.get(self.node.disk.counted(first, last)?)
     }
 
     /// Whether this node's disk is nearly full. If so, writes that can be refused must be refused.
-    #[must_use]
     pub fn disk_is_full(&self) -> bool {
         self.node.disk.is_full(self.world.now)
     }

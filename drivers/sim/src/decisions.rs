@@ -32,12 +32,10 @@ pub struct Decisions {
 
 impl Decisions {
     /// The number of non-zero draws, a measure of the run's complexity.
-    #[must_use]
     pub fn weight(&self) -> usize {
         self.streams.iter().flatten().filter(|draw| **draw != 0).count()
     }
 
-    /// The names of the streams.
     pub const STREAMS: [&'static str; 6] =
         ["setup", "network", "disk", "process", "apps", "clients"];
 }

@@ -84,9 +84,7 @@ where
     }
 
     /// Runs the checks of the whole state, which a seeded run makes periodically.
-    ///
-    /// # Errors
-    /// The [`Violation`].
+    /// Errors: the [`Violation`].
     pub fn check_state(&mut self) -> Result<(), Violation> {
         self.typed.check_state()
     }
@@ -124,7 +122,6 @@ where
 
     /// An engine rebuilt from the records on a node's disk, as a restart would build it. `None`
     /// if there is no such node, or its records are corrupt.
-    #[must_use]
     pub fn rebuilt(&self, node: NodeId) -> Option<E> {
         self.typed.nodes[self.world.index(node)? as usize].replay().ok()
     }
@@ -163,7 +160,6 @@ where
     }
 
     /// Whether a node under manual control is paused.
-    #[must_use]
     pub fn is_paused(&self, node: NodeId) -> bool {
         self.world.index(node).is_some_and(|node| self.nodes[node as usize].busy_until != 0)
     }
@@ -190,7 +186,6 @@ where
     }
 
     /// The number of records that wait for a sync, if the node's disk is held.
-    #[must_use]
     pub fn held_records(&self, node: NodeId) -> Option<u64> {
         self.world.manual.as_ref()?.held_disks.get(&node)?;
         Some(self.nodes[self.world.index(node)? as usize].disk.at_risk())

@@ -208,7 +208,6 @@ impl Mix {
     /// Twelve turns for a trial with slow links: ten for the `usual` mixes, then
     /// [`CONGESTED`](Self::CONGESTED) and [`SLOW_MEMBER`](Self::SLOW_MEMBER). With three or four
     /// usual mixes, ten seeds of twelve get the same mix as without slow links.
-    #[must_use]
     pub const fn with_slow_links(usual: &[Self]) -> [Self; 12] {
         let mut turns = [Self::CONGESTED; 12];
         let mut turn = 0;
@@ -234,7 +233,6 @@ impl Mix {
     ];
 
     /// The mix called `name`, if there is one.
-    #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::NAMED.into_iter().find(|mix| mix.name == name)
     }

@@ -53,7 +53,6 @@ impl Default for Plan {
 
 impl Plan {
     /// Returns this plan, set to replay the decisions in `log`.
-    #[must_use]
     pub fn replaying(self, log: Decisions) -> Self {
         Self { chance: Chance::Replayed(log), ..self }
     }

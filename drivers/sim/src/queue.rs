@@ -14,28 +14,39 @@ pub(crate) enum Due {
     /// A node has timers or waiting inputs to process.
     Wake(u32),
     /// This sync of a node's disk ends.
-    Synced { node: u32, sync: u32 },
+    Synced {
+        node: u32,
+        sync: u32,
+    },
     /// A deferred action, by its number in the slab.
     Later(u32),
     /// A node starts or comes back.
     Start(u32),
     /// One end of a link sees that its session is over.
-    Closed { link: u32, end: u8 },
+    Closed {
+        link: u32,
+        end: u8,
+    },
     /// A link tries to begin a session.
     Reconnect(u32),
     /// A partition ends.
     Heal(u32),
     /// The partition turns into a star, with the isolated node as its hub.
-    Turn { partition: u32, hub: u32 },
+    Turn {
+        partition: u32,
+        hub: u32,
+    },
     /// A partition that follows the leaders takes its next shape.
     Follow(u32),
     /// A slow link has sent a packet.
-    PacketSent { node: u32, direction: LinkDirection },
+    PacketSent {
+        node: u32,
+        direction: LinkDirection,
+    },
     /// A link that was slow at random returns to full speed.
     RestoreLink,
     /// A node loses all its data.
     Wipe(u32, Wipe),
-    /// A fault of this kind is due.
     FaultKind(FaultKind),
     /// A client wakes.
     Client(u32),

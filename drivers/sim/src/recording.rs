@@ -30,7 +30,6 @@ struct Observed {
 /// A run as a sequence of changes.
 #[derive(Clone, Debug, Default)]
 pub struct Recording {
-    /// All nodes.
     pub nodes: Vec<NodeId>,
     /// The steps in which something observable happened.
     pub frames: Vec<Frame>,
@@ -131,7 +130,6 @@ where
     W: Workload<E, A>,
 {
     /// Sets the function that describes an engine in a [`Recording`], beyond its view.
-    #[must_use]
     pub fn with_details(mut self, details: fn(&E) -> String) -> Self {
         self.typed.details = Some(details);
         self

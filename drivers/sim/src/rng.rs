@@ -28,25 +28,21 @@ enum Mode {
 
 impl Rng {
     /// Creates a stream that is determined by `seed`.
-    #[must_use]
     pub fn new(seed: u64) -> Self {
         Self { random: Random::new(seed), mode: Mode::Draw }
     }
 
     /// Like [`new`](Self::new), but records the draws.
-    #[must_use]
     pub fn recording(seed: u64) -> Self {
         Self { random: Random::new(seed), mode: Mode::Record(Vec::new()) }
     }
 
     /// Creates a stream that replays `draws`.
-    #[must_use]
     pub fn replaying(draws: Vec<u64>) -> Self {
         Self { random: Random::new(0), mode: Mode::Replay { draws, next: 0 } }
     }
 
     /// The draws so far, if recording. For a replay, the draws used so far, without trailing zeros.
-    #[must_use]
     pub fn recorded(&self) -> Option<&[u64]> {
         match &self.mode {
             Mode::Record(draws) => Some(draws),

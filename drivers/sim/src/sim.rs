@@ -98,14 +98,12 @@ where
 
     /// Allows the workload to wipe nodes: see [`Wipe`]. A wiped node restarts with the
     /// configuration that `newborn` returns. Without this, [`crate::Outside::wipe`] does nothing.
-    #[must_use]
     pub fn with_wipes(mut self, newborn: Newborn<E::Config>) -> Self {
         self.typed.newborn = Some(newborn);
         self
     }
 
     /// Makes nodes save progress marks across restarts. Without this, they save only records.
-    #[must_use]
     pub fn with_marks(mut self, marks: Marks<E>) -> Self {
         self.typed.marks = Some(marks);
         self
@@ -225,25 +223,21 @@ where
     }
 
     /// The verdict so far.
-    #[must_use]
     pub fn verdict(&self) -> &Verdict {
         &self.world.verdict
     }
 
     /// The report of the run so far.
-    #[must_use]
     pub fn report(&self) -> Report {
         self.world.report()
     }
 
     /// Virtual time since the run began.
-    #[must_use]
     pub fn now(&self) -> Duration {
         Duration::from_nanos(self.world.now)
     }
 
     /// The trace as text, if the plan asked for it.
-    #[must_use]
     pub fn trace(&self) -> Option<&str> {
         self.world.trace.text()
     }
@@ -255,43 +249,36 @@ where
     }
 
     /// Every step so far, if the plan asked to keep them.
-    #[must_use]
     pub fn steps(&self) -> Vec<Step> {
         self.world.trace.steps(&self.world.ids)
     }
 
     /// All draws so far, if the plan records or replays them. The `config` field is left empty.
-    #[must_use]
     pub fn decisions(&self) -> Option<Decisions> {
         self.world.rng.decisions(self.world.seed, self.world.verdict.name())
     }
 
     /// All nodes, in the order of their ids.
-    #[must_use]
     pub fn nodes(&self) -> &[NodeId] {
         &self.world.ids
     }
 
     /// The engine of a node that is up.
-    #[must_use]
     pub fn engine(&self, node: NodeId) -> Option<&E> {
         self.typed.nodes[self.world.index(node)? as usize].engine.as_ref()
     }
 
     /// The local user of a node that is up.
-    #[must_use]
     pub fn app(&self, node: NodeId) -> Option<&A> {
         self.typed.nodes[self.world.index(node)? as usize].app.as_ref()
     }
 
     /// The records on a node's disk from its newest checkpoint on, durable or not.
-    #[must_use]
     pub fn records(&self, node: NodeId) -> &[E::Record] {
         self.world.index(node).map_or(&[], |node| &self.typed.nodes[node as usize].records)
     }
 
     /// The number of blobs on a node's disk.
-    #[must_use]
     pub fn blobs(&self, node: NodeId) -> usize {
         self.world.index(node).map_or(0, |node| self.nodes[node as usize].blobs.len())
     }
@@ -302,7 +289,6 @@ where
     }
 
     /// The clients.
-    #[must_use]
     pub fn workload(&self) -> &W {
         &self.typed.workload
     }
@@ -313,7 +299,6 @@ where
     }
 
     /// The invariant checker, with its recorded history.
-    #[must_use]
     pub fn invariants(&self) -> &I {
         &self.typed.invariants
     }

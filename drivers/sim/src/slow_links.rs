@@ -33,7 +33,6 @@ pub struct LinkLimits {
 impl LinkLimits {
     /// A link of this rate, with a queue of 64 KiB, no limit on the size of datagrams, and the
     /// 64 MiB that a real node buffers for a peer.
-    #[must_use]
     pub const fn new(bytes_per_second: u64) -> Self {
         Self {
             bytes_per_second,
@@ -54,7 +53,6 @@ pub enum LinkDirection {
 }
 
 impl LinkDirection {
-    /// Both directions.
     pub const BOTH: [Self; 2] = [Self::Outbound, Self::Inbound];
 }
 
@@ -100,7 +98,6 @@ where
     /// Enables slow links, which need the size of each message: usually [`encoded_bytes`]. Under
     /// [`Mix::CONGESTED`], random links are then slow. Under other mixes, the run stays the same
     /// until [`limit_link`](Self::limit_link) is called.
-    #[must_use]
     pub fn with_message_sizes(mut self, size_bytes: fn(&E::Message) -> usize) -> Self {
         self.typed.size_bytes = Some(size_bytes);
         self.driver().enable_slow_links();
@@ -119,7 +116,6 @@ where
 
     /// The bytes that were sent into this direction of the link of `node` while it was limited,
     /// with headers and dropped messages.
-    #[must_use]
     pub fn offered_bytes(&self, node: NodeId, direction: LinkDirection) -> u64 {
         let all = &self.world.slow_links.bottlenecks;
         let link = self.world.index(node).and_then(|node| all.get(node as usize));

@@ -28,7 +28,6 @@ pub struct Swarm {
 
 impl Swarm {
     /// Runs `seeds` on as many threads as the machine has, and stops after 10 failures.
-    #[must_use]
     pub fn new(seeds: Range<u64>) -> Self {
         let jobs = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
         Self { seeds, jobs, max_failures: 10, until: None }
@@ -102,13 +101,11 @@ pub struct Summary {
 
 impl Summary {
     /// The `points` that no run reached, and that this batch has therefore not tested.
-    #[must_use]
     pub fn missed<'a>(&self, points: &[&'a str]) -> Vec<&'a str> {
         points.iter().copied().filter(|point| self.sometimes.count(point) == 0).collect()
     }
 
     /// The most severe kind of verdict among the runs.
-    #[must_use]
     pub fn worst(&self) -> Kind {
         self.failures.iter().map(|report| report.verdict.kind()).max().unwrap_or(Kind::Ok)
     }

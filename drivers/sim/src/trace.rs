@@ -42,7 +42,6 @@ impl fmt::Display for Step {
 }
 
 /// Describes the first step at which two runs differ; `None` if they are identical.
-#[must_use]
 pub fn parting(one: &[Step], two: &[Step]) -> Option<String> {
     let same = one.iter().zip(two).take_while(|(one, two)| one == two).count();
     let describe = |steps: &[Step]| steps.get(same).map_or("the end".to_owned(), Step::to_string);

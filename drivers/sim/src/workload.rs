@@ -46,7 +46,6 @@ pub struct Outside<'a, E: Engine, A: App<E>> {
 
 impl<E: Engine, A: App<E>> Outside<'_, E, A> {
     /// Virtual time since the run began.
-    #[must_use]
     pub fn now(&self) -> Duration {
         Duration::from_nanos(self.world.now)
     }
@@ -57,7 +56,6 @@ impl<E: Engine, A: App<E>> Outside<'_, E, A> {
     }
 
     /// All nodes, in the order of their ids.
-    #[must_use]
     pub fn nodes(&self) -> &[NodeId] {
         &self.world.ids
     }
@@ -91,7 +89,6 @@ impl<E: Engine, A: App<E>> Outside<'_, E, A> {
     }
 
     /// The current incarnation of a node's data directory.
-    #[must_use]
     pub fn incarnation(&mut self, node: NodeId) -> Option<Incarnation> {
         let node = self.world.index(node)?;
         Some(self.world.network.incarnations().incarnation(node))
@@ -103,7 +100,6 @@ impl<E: Engine, A: App<E>> Outside<'_, E, A> {
     }
 
     /// Whether the run is narrated or traced as text.
-    #[must_use]
     pub fn is_narrated(&self) -> bool {
         self.world.trace.is_read()
     }

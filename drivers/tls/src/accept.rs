@@ -33,7 +33,6 @@ impl Refused {
         "this port speaks TLS only: use https://, a cluster.toml with [tls], or SYNOD_CA";
 
     /// The text to log, if any.
-    #[must_use]
     pub fn why(&self) -> Option<&str> {
         match self {
             Self::Gone => None,
@@ -45,9 +44,7 @@ impl Refused {
 
 /// Accepts a connection, with the node's `tls` if it has any. Waits for the client, so apply a
 /// timeout.
-///
-/// # Errors
-/// [`Refused`].
+/// Fails with [`Refused`].
 pub async fn accept(tls: Option<&Tls>, mut socket: TcpStream) -> Result<Stream, Refused> {
     let mut first = [0; 2];
     loop {

@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 
 /// The `host:port` of an address that may be written as a URL: `http://host:port/`.
-#[must_use]
 pub fn without_scheme(address: &str) -> &str {
     let address = address.trim();
     let rest = ["http://", "https://"].iter().find_map(|scheme| address.strip_prefix(scheme));
@@ -11,7 +10,6 @@ pub fn without_scheme(address: &str) -> &str {
 }
 
 /// The host of `host:port` as a certificate names it: without brackets and zone.
-#[must_use]
 pub fn host(address: &str) -> &str {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     host.split_once('%').map_or(host, |(host, _)| host)
@@ -19,7 +17,6 @@ pub fn host(address: &str) -> &str {
 
 /// The address in a form that the standard library resolves. In brackets it takes numeric zones only; without them it
 /// passes the host to the system's resolver, which knows the names of interfaces.
-#[must_use]
 pub fn resolvable(address: &str) -> Cow<'_, str> {
     match address.strip_prefix('[').and_then(|rest| rest.split_once("]:")) {
         Some((host, port)) if host.contains('%') => format!("{host}:{port}").into(),

@@ -64,13 +64,11 @@ impl fmt::Debug for FoundingSource {
 
 impl Connector {
     /// Creates a connector that uses TLS and presents the certificate of `tls`, if any.
-    #[must_use]
     pub fn new(tls: Tls) -> Self {
         Self { tls: Some(tls), ..Self::default() }
     }
 
     /// Adds a password or token. It is never sent over a plain connection.
-    #[must_use]
     pub fn with(self, credential: Credential) -> Self {
         Self { credential: Some(credential), ..self }
     }
@@ -78,7 +76,6 @@ impl Connector {
     /// Adds a check that the other side is a node, which returns the reason if it is none. The
     /// check may block. It applies to servers that are dialled with TLS, and to callers that are
     /// [screened](Self::screen).
-    #[must_use]
     pub fn checking(
         self,
         check: impl Fn(&Remote) -> Result<(), ErrorMessage> + Send + Sync + 'static,
@@ -87,33 +84,28 @@ impl Connector {
     }
 
     /// Gives the node that uses this connector its own rule for callers without a proof.
-    #[must_use]
     pub fn admitting(self, access: PlainAccess) -> Self {
         Self { plain_access: Some(access), ..self }
     }
 
     /// The node's [own rule](Self::admitting), else that of the process.
-    #[must_use]
     pub fn plain_access(&self) -> PlainAccess {
         self.plain_access.clone().unwrap_or_else(PlainAccess::current)
     }
 
     /// Lets the clients of this connector reach a service whose restore is unfinished. This is no
     /// right: they need the same permissions as any client.
-    #[must_use]
     pub fn for_restore(self) -> Self {
         Self { is_for_restore: true, ..self }
     }
 
     /// Whether the clients of this connector are [part of a restore](Self::for_restore).
-    #[must_use]
     pub fn is_for_restore(&self) -> bool {
         self.is_for_restore
     }
 
     /// Binds the clients of this connector to the cluster with this id, or to none. Nodes of another
     /// cluster then serve none of their requests.
-    #[must_use]
     pub fn with_cluster(self, cluster: Option<u64>) -> Self {
         let named_founding = self.named_founding.filter(|_| cluster == self.cluster);
         Self { cluster, named_founding, ..self }
@@ -121,19 +113,16 @@ impl Connector {
 
     /// Narrows the [cluster](Self::with_cluster) to the founding that its file names. Clients then
     /// send both ids.
-    #[must_use]
     pub fn with_named_founding(self, named_founding: Option<u64>) -> Self {
         Self { named_founding, ..self }
     }
 
     /// The founding that the cluster's file [names](Self::with_named_founding), if any.
-    #[must_use]
     pub fn named_founding(&self) -> Option<u64> {
         self.named_founding
     }
 
     /// The id of the cluster that clients must ask for, if any.
-    #[must_use]
     pub fn cluster(&self) -> Option<u64> {
         // A recovery changes the cluster's id and keeps the founding. Workers follow the founding.
         let followed = self.founding.as_ref().and_then(|source| (source.0)());
@@ -142,14 +131,12 @@ impl Connector {
 
     /// Binds the clients of this connector to the founding whose id `source` returns. Nodes of
     /// another founding then serve none of their requests, even if the cluster id is the same.
-    #[must_use]
     pub fn with_founding(self, source: impl Fn() -> Option<u64> + Send + Sync + 'static) -> Self {
         Self { founding: Some(FoundingSource(Arc::new(source))), ..self }
     }
 
     /// The id of the founding that the connector is [bound](Self::with_founding) to, if any.
     /// Without such a source, it is the [named](Self::with_named_founding) one.
-    #[must_use]
     pub fn founding(&self) -> Option<u64> {
         self.founding.as_ref().map_or(self.named_founding, |source| (source.0)())
     }
@@ -171,9 +158,7 @@ impl Connector {
     /// | `SYNOD_CERT`, `SYNOD_KEY` | a client certificate and its key (default: the `.key` beside it) |
     /// | `SYNOD_USER`, `SYNOD_PASSWORD` | a user with a password |
     /// | `SYNOD_TOKEN` | a token |
-    ///
-    /// # Errors
-    /// If a file cannot be used, or the variables contradict each other.
+    /// Fails if a file cannot be used, or the variables contradict each other.
     pub fn from_environment(files: Option<Files>) -> io::Result<Self> {
         let path = |name| env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
         let text = |name| env::var(name).ok().filter(|value| !value.is_empty());
@@ -208,7 +193,6 @@ impl Connector {
 
     /// The connector for a new client: that of the [scope](Self::scope), else the
     /// [installed](Self::install) one, else that of the [environment](Self::from_environment).
-    #[must_use]
     pub fn current() -> Self {
         SCOPED.try_with(Self::clone).unwrap_or_else(|_| {
             let faulty =
@@ -237,13 +221,11 @@ impl Connector {
     }
 
     /// The TLS settings, if any.
-    #[must_use]
     pub fn tls(&self) -> Option<&Tls> {
         self.tls.as_ref()
     }
 
     /// The [variables](Self::from_environment) with which a child process trusts and shows the same certificates.
-    #[must_use]
     pub fn environment(&self) -> Vec<(&'static str, PathBuf)> {
         let Some(Files { ca, own, .. }) = self.tls.as_ref().map(|tls| tls.files().clone()) else {
             return Vec::new();
@@ -254,22 +236,18 @@ impl Connector {
     }
 
     /// The password or token, if there is one and TLS is required.
-    #[must_use]
     pub fn credential(&self) -> Option<&Credential> {
         let is_safe = self.tls.as_ref().is_some_and(|tls| tls.mode() == Mode::Require);
         self.credential.as_ref().filter(|_| is_safe)
     }
 
     /// The certificate that the server at `address` showed last.
-    #[must_use]
     pub fn met(&self, address: &str) -> Option<Certificate> {
         lock(&self.met).get(without_scheme(address)).cloned()
     }
 
     /// Returns the `host:port` of an address that may be a URL.
-    ///
-    /// # Errors
-    /// [`ErrorKind::PermissionDenied`] for an `https://` URL if this connector has no TLS.
+    /// Fails with [`ErrorKind::PermissionDenied`] for an `https://` URL if this connector has no TLS.
     pub fn host_and_port<'a>(&self, address: &'a str) -> io::Result<&'a str> {
         if self.tls.is_none() && address.trim_start().starts_with("https://") {
             let why = "https:// needs the certificate of the cluster's authority: set SYNOD_CA, or \
@@ -281,18 +259,14 @@ impl Connector {
 
     /// Connects to `host:port` or `http[s]://host:port/`, whose certificate must be for that host.
     /// Small writes are sent at once.
-    ///
-    /// # Errors
-    /// A network error, or [`ErrorKind::PermissionDenied`] if either side does not accept the
+    /// Errors: a network error, or [`ErrorKind::PermissionDenied`] if either side does not accept the
     /// other, which may only be reported by the first read.
     pub async fn connect(&self, address: &str) -> io::Result<Stream> {
         self.open_boxed(address, false).await
     }
 
     /// Like [`connect`](Self::connect), and announces HTTP/2 in the TLS handshake, as gRPC requires.
-    ///
-    /// # Errors
-    /// As [`connect`](Self::connect).
+    /// Errors: as [`connect`](Self::connect).
     pub async fn connect_http2(&self, address: &str) -> io::Result<Stream> {
         self.open_boxed(address, true).await
     }
@@ -336,9 +310,7 @@ impl Connector {
     }
 
     /// Like `connect`, but blocking. `timeout` is the timeout of each step and of later reads.
-    ///
-    /// # Errors
-    /// As [`connect`](Self::connect).
+    /// Errors: as [`connect`](Self::connect).
     pub fn connect_blocking(&self, address: SocketAddr, timeout: Duration) -> io::Result<Blocking> {
         let dial = || {
             let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;

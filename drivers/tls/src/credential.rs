@@ -12,7 +12,6 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 pub enum Credential {
     /// A user, and the password.
     Password(String, String),
-    /// A token.
     Token(String),
 }
 
@@ -26,13 +25,11 @@ impl Credential {
     }
 
     /// A password from a file or a variable, without the byte order mark and line end that editors add.
-    #[must_use]
     pub fn trimmed(password: &str) -> &str {
         password.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n'])
     }
 
     /// The value of the header `Authorization`.
-    #[must_use]
     pub fn to_header(&self) -> String {
         match self {
             Self::Password(user, password) => {
@@ -43,7 +40,6 @@ impl Credential {
     }
 
     /// Parses the value of an `Authorization` header.
-    #[must_use]
     pub fn from_header(value: &[u8]) -> Option<Self> {
         let (scheme, rest) = str::from_utf8(value).ok()?.split_once(' ')?;
         if scheme.eq_ignore_ascii_case("bearer") {
@@ -66,9 +62,7 @@ impl Credential {
     }
 
     /// Reads what follows the mark: the value of the header.
-    ///
-    /// # Errors
-    /// An I/O error of the stream.
+    /// Errors: an I/O error of the stream.
     pub async fn read_header(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
         let mut header = vec![0; stream.read_u16_le().await?.into()];
         stream.read_exact(&mut header).await?;

@@ -20,7 +20,6 @@ pub enum Denial {
 
 impl Denial {
     /// Decodes the reason that a server gave for a refusal. Returns `None` for other reasons.
-    #[must_use]
     pub fn decode(reason: &str) -> Option<Self> {
         let is_lasting = reason.strip_prefix(DENIED)?.starts_with(':');
         Some(if is_lasting { Self::Rejected(reason.into()) } else { Self::ForNow(reason.into()) })

@@ -82,7 +82,6 @@ pub struct Provenance {
 
 /// The service in the name of a worker's certificate, `SERVICE:ID`. A worker is a machine with a
 /// recorded key that is no member, such as a storage node.
-#[must_use]
 pub fn worker_service(name: &str) -> Option<&str> {
     name.split_once(':').map(|(service, _)| service)
 }
@@ -99,14 +98,11 @@ pub struct Certificate {
 }
 
 impl Certificate {
-    /// Whether this is a node's certificate.
-    #[must_use]
     pub fn is_node(&self) -> bool {
         self.name == NODE
     }
 
     /// A warning if the certificate has expired or expires within 30 days.
-    #[must_use]
     pub fn warning(&self) -> Option<String> {
         match self.expires.duration_since(SystemTime::now()) {
             Ok(left) if left > WARNING => None,

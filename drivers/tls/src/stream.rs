@@ -52,9 +52,7 @@ impl Stream {
 
     /// Waits for `count` bytes, and returns at least that many without consuming them. Returns
     /// fewer at the end of the stream. Cancel safe.
-    ///
-    /// # Errors
-    /// An error of the connection.
+    /// Errors: an error of the connection.
     pub async fn peek(&mut self, count: usize) -> io::Result<&[u8]> {
         let mut chunk = [0; PEEK_BYTES];
         while self.peeked.len() < count {
@@ -72,9 +70,7 @@ impl Stream {
 
     /// Registers the socket with the current runtime, so that the runtime that accepted it is no
     /// longer woken by its traffic.
-    ///
-    /// # Errors
-    /// If the process has no free file descriptor. The stream stays usable.
+    /// Fails if the process has no free file descriptor. The stream stays usable.
     pub fn move_to_current_runtime(&mut self) -> io::Result<()> {
         let socket = match &mut self.kind {
             Kind::Plain(socket) => socket,
@@ -89,7 +85,6 @@ impl Stream {
     }
 
     /// The underlying socket, for its options and addresses.
-    #[must_use]
     pub fn socket(&self) -> &TcpStream {
         match &self.kind {
             Kind::Plain(socket) => socket,
@@ -98,19 +93,16 @@ impl Stream {
     }
 
     /// The other side's user or machine. The first call asks the system.
-    #[must_use]
     pub fn source(&self) -> Source {
         *self.source.get_or_init(|| Source::of(self.socket()))
     }
 
     /// Whether the connection uses TLS.
-    #[must_use]
     pub fn is_secure(&self) -> bool {
         matches!(self.kind, Kind::Secure(_))
     }
 
     /// The certificate that the other side has proved to be its own.
-    #[must_use]
     pub fn certificate(&self) -> Option<&Certificate> {
         match &self.kind {
             Kind::Plain(_) => None,
@@ -119,7 +111,6 @@ impl Stream {
     }
 
     /// Further facts about [that certificate](Self::certificate).
-    #[must_use]
     pub fn provenance(&self) -> Option<Provenance> {
         match &self.kind {
             Kind::Plain(_) => None,
@@ -128,7 +119,6 @@ impl Stream {
     }
 
     /// The subject of the other side's certificate in the notation of RFC 2253, as in `CN=ann,O=Shop`.
-    #[must_use]
     pub fn subject(&self) -> Option<String> {
         match &self.kind {
             Kind::Plain(_) => None,
@@ -137,7 +127,6 @@ impl Stream {
     }
 
     /// The reason why the caller is untrusted, if [`Connector::screen`](crate::Connector::screen) has found one.
-    #[must_use]
     pub fn distrust(&self) -> Option<&str> {
         self.distrust.as_deref()
     }
@@ -150,9 +139,7 @@ impl Stream {
     }
 
     /// Writes as much as possible without waiting.
-    ///
-    /// # Errors
-    /// [`io::ErrorKind::WouldBlock`] if nothing can be written, or an error of the connection.
+    /// Fails with [`io::ErrorKind::WouldBlock`] if nothing can be written, or an error of the connection.
     pub fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if let Kind::Plain(socket) = &self.kind {
             return socket.try_write(bytes);
@@ -164,9 +151,7 @@ impl Stream {
     }
 
     /// Converts the stream to blocking I/O.
-    ///
-    /// # Errors
-    /// Any error from the socket, or if [peeked](Self::peek) bytes have not been read.
+    /// Errors: any error from the socket, or if [peeked](Self::peek) bytes have not been read.
     pub fn into_blocking(self) -> io::Result<Blocking> {
         if !self.peeked.is_empty() {
             return Err(io::Error::other("the peer has sent unexpected bytes"));
@@ -251,21 +236,17 @@ pub struct Blocking {
 
 impl Blocking {
     /// The underlying socket, for its timeouts.
-    #[must_use]
     pub fn socket(&self) -> &std::net::TcpStream {
         &self.socket
     }
 
     /// Whether the connection uses TLS.
-    #[must_use]
     pub fn is_secure(&self) -> bool {
         self.secure.is_some()
     }
 
     /// Hands all of `bytes` to the system.
-    ///
-    /// # Errors
-    /// An I/O error of the connection.
+    /// Errors: an I/O error of the connection.
     pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         let Some(secure) = &mut self.secure else { return self.socket.write_all(bytes) };
         secure.write_all(bytes)?;

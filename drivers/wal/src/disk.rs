@@ -71,9 +71,7 @@ pub struct Directory {
 
 impl Directory {
     /// Opens the directory, creating it if necessary.
-    ///
-    /// # Errors
-    /// Any error from the operating system.
+    /// Errors: any error from the operating system.
     pub fn open(path: &Path) -> io::Result<Self> {
         let path = &std::path::absolute(path)?;
         let new: Vec<&Path> = path.ancestors().take_while(|level| !level.exists()).collect();

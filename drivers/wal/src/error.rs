@@ -55,7 +55,6 @@ pub enum OpenError {
 
 impl OpenError {
     /// Classifies the failure. `None` if the options or the release do not fit the log.
-    #[must_use]
     pub fn kind(&self) -> Option<FaultKind> {
         match self {
             Self::Damaged { .. } => Some(FaultKind::Damaged),

@@ -32,7 +32,6 @@ pub struct Activity(Arc<AtomicU64>);
 
 impl Activity {
     /// Returns the pacer for a background write that begins now.
-    #[must_use]
     pub fn pacer(&self) -> Pacer {
         let now = Instant::now();
         let log_bytes = self.bytes();
@@ -81,7 +80,6 @@ pub enum Step {
 
 impl Pacer {
     /// Ends the pauses early enough for a log that refuses writes once it has grown by `room_bytes`.
-    #[must_use]
     pub fn within(self, room_bytes: u64) -> Self {
         // The rest of the write needs the other three quarters, even at full speed.
         Self { max_growth_bytes: self.max_growth_bytes.min(room_bytes / 4), ..self }

@@ -61,9 +61,7 @@ struct Scan {
 }
 
 /// Reads the log in the directory `path` without changing it.
-///
-/// # Errors
-/// If a file cannot be read for another reason than damage, or has another format.
+/// Fails if a file cannot be read for another reason than damage, or has another format.
 pub fn salvage(path: &Path) -> Result<Salvaged, OpenError> {
     let failed = |file: PathBuf| move |error| OpenError::Io { doing: READ, file, error };
     let sequences = list(path).map_err(failed(path.to_owned()))?;

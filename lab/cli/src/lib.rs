@@ -71,7 +71,6 @@ pub enum Exit {
 /// A command that failed.
 #[derive(Debug)]
 pub struct Failure {
-    /// The exit code.
     pub exit: Exit,
     /// The cause, whether anything changed, and the remedy.
     pub message: String,
@@ -86,9 +85,7 @@ impl Failure {
 type Result<T> = std::result::Result<T, Failure>;
 
 /// Runs a command. One that serves the page returns only if it cannot start.
-///
-/// # Errors
-/// The command could not do its work. A student's program that fails its test is no error.
+/// Errors: the command could not do its work. A student's program that fails its test is no error.
 pub async fn run(args: LabArgs, host: Host) -> Result<Exit> {
     match args.command {
         Some(LabCommand::Program(command)) => return program::test(command, host).await,

@@ -21,9 +21,7 @@ pub trait Cluster {
     fn next_due(&self) -> Option<Duration>;
 
     /// Performs a move. Returns its sentence, unless the narrative describes it.
-    ///
-    /// # Errors
-    /// A message for the user. Nothing has changed.
+    /// The error is a message for the user. Nothing has changed.
     fn perform(&mut self, next: &Move) -> Result<Option<String>, String>;
 
     /// Turns narration on or off. Replays are faster without it.
@@ -43,7 +41,6 @@ pub trait Cluster {
     /// The hash of the trace so far.
     fn hash(&self) -> u64;
 
-    /// All nodes.
     fn nodes(&self) -> Vec<NodeId>;
 
     /// Whether a node is running.
@@ -85,17 +82,13 @@ pub trait Cluster {
     }
 
     /// Checks that a node exists.
-    ///
-    /// # Errors
-    /// A message for the user.
+    /// The error is a message for the user.
     fn require(&self, node: NodeId) -> Result<(), String> {
         if self.nodes().contains(&node) { Ok(()) } else { Err(format!("there is no {node}")) }
     }
 
     /// Checks that a node is running.
-    ///
-    /// # Errors
-    /// A message for the user.
+    /// The error is a message for the user.
     fn require_up(&self, node: NodeId) -> Result<(), String> {
         self.require(node)?;
         if self.is_up(node) { Ok(()) } else { Err(format!("{node} is down")) }

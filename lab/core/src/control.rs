@@ -26,9 +26,7 @@ pub trait Stepper {
     fn cluster(&self) -> &dyn Cluster;
 
     /// Performs one move.
-    ///
-    /// # Errors
-    /// The move is impossible, or the run must end.
+    /// Errors: the move is impossible, or the run must end.
     fn perform(&mut self, next: Move) -> Result<(), Error>;
 
     /// Moves the time forward, without processing what becomes due.
@@ -40,9 +38,7 @@ pub trait Stepper {
     }
 
     /// Performs the next step that needs no command. Returns false if there is none.
-    ///
-    /// # Errors
-    /// The run must end.
+    /// Errors: the run must end.
     fn forward(&mut self) -> Result<bool, Error> {
         match self.next_time() {
             Some(_) => self.perform(Move::Due).map(|()| true),
@@ -105,9 +101,7 @@ pub struct Selection {
 
 impl Control {
     /// Performs the moves of this command.
-    ///
-    /// # Errors
-    /// The first error. Earlier moves are not undone.
+    /// Errors: the first error. Earlier moves are not undone.
     pub fn run(&self, stepper: &mut dyn Stepper) -> Result<(), Error> {
         match self {
             Self::Move(next) => stepper.perform(next.clone()),

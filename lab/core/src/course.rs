@@ -28,9 +28,7 @@ pub struct CourseError {
 
 impl Course {
     /// Parses a file, and checks its headers against `specs`. Nothing is played.
-    ///
-    /// # Errors
-    /// The first mistake.
+    /// Errors: the first mistake.
     pub fn parse(text: &str, specs: &[Spec]) -> Result<Self, CourseError> {
         let lines: Vec<_> = numbered(text).collect();
         let begins = |line: &str| matches!(keyword(line).0, "scenario" | "exercise");
@@ -63,9 +61,7 @@ impl Course {
     }
 
     /// Plays each scenario with and without its rule, and each exercise with its answer.
-    ///
-    /// # Errors
-    /// The first scenario or answer that does not end as its header says.
+    /// Errors: the first scenario or answer that does not end as its header says.
     pub fn check(&self, specs: &[Spec]) -> Result<(), CourseError> {
         let mut lab = Lab::with_course(specs.to_vec(), self.clone());
         for scenario in &self.scenarios {
@@ -76,7 +72,6 @@ impl Course {
     }
 
     /// The text for students: the file without its comments and answers.
-    #[must_use]
     pub fn handout(&self) -> &str {
         &self.handout
     }
@@ -96,7 +91,6 @@ impl Course {
     }
 
     /// Whether the course has neither a scenario nor an exercise.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.scenarios.is_empty()
     }

@@ -28,7 +28,6 @@ pub enum ErrorKind {
 
 impl Error {
     /// An error of the kind [`ErrorKind::Expectation`].
-    #[must_use]
     pub fn unexpected(message: String) -> Self {
         Self { kind: ErrorKind::Expectation, message }
     }

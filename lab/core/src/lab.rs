@@ -27,25 +27,20 @@ pub struct Lab {
 
 impl Lab {
     /// A lab in which no system is open.
-    #[must_use]
     pub fn new(specs: Vec<Spec>) -> Self {
         Self::with_course(specs, Course::default())
     }
 
     /// A lab that also has the scenarios and exercises of `course`.
-    #[must_use]
     pub fn with_course(specs: Vec<Spec>, course: Course) -> Self {
         Self { specs, course, catalogue: Catalogue::default(), session: None }
     }
 
     /// Lets `open` accept the names in `catalogue`, and adds its facts to the answer to `systems`.
-    #[must_use]
     pub fn with_catalogue(self, catalogue: Catalogue) -> Self {
         Self { catalogue, ..self }
     }
 
-    /// The names of all exercises.
-    #[must_use]
     pub fn exercises(&self) -> Vec<String> {
         let listed = self.specs.iter().filter(|spec| spec.origin.is_none());
         let all = listed.flat_map(|spec| self.course.all_of(spec));
@@ -61,9 +56,7 @@ impl Lab {
 
     /// Runs commands, separated by line breaks or semicolons, and returns the state after them.
     /// The request `systems` returns the catalogue instead, and `help [COMMAND]` a text.
-    ///
-    /// # Errors
-    /// The error of the first command that fails. The state is then as before the request.
+    /// Errors: the error of the first command that fails. The state is then as before the request.
     pub fn execute(&mut self, request: &str) -> Result<Value, Error> {
         if request.trim() == "systems" {
             let listed = self.specs.iter().filter(|spec| spec.origin.is_none());

@@ -71,9 +71,7 @@ pub struct LogSystem<L: Scripted, R = Removable> {
 
 impl<L: Scripted, R: RuleSource<L::Rules>> LogSystem<L, R> {
     /// Builds a new group of `count` voters.
-    ///
-    /// # Errors
-    /// A message that describes the invalid option.
+    /// The error is a message that describes the invalid option.
     pub fn new(
         plan: Plan,
         count: u64,
@@ -258,7 +256,6 @@ fn time_out_followers<L: Scripted>(
 }
 
 /// The overview of the log called `name`, before any request. Null for other systems.
-#[must_use]
 pub fn overview(name: &str) -> Value {
     let epoch_name = match name {
         "raft" => "term",

@@ -29,7 +29,6 @@ pub enum Move {
     Crash(NodeId, u64),
     /// Starts a crashed node.
     Restart(NodeId),
-    /// Pauses a node.
     Pause(NodeId),
     /// Ends a pause.
     Resume(NodeId),

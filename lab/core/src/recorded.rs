@@ -15,9 +15,7 @@ use crate::words::first_word;
 
 /// Records the simulation that `run` creates from `plan`. The last step shows the report's verdict.
 /// `overview` is the same at every step.
-///
-/// # Errors
-/// A message for the user, if the run is too long for the lab.
+/// The error is a message for the user, if the run is too long for the lab.
 pub fn record(
     overview: Value,
     plan: Plan,

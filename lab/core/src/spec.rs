@@ -55,13 +55,11 @@ pub struct Spec {
 
 impl Spec {
     /// The entry of the system `S`, without settings, rules, actions and scenarios.
-    #[must_use]
     pub const fn of<S: System + 'static>(name: &'static str) -> Self {
         Self::opened_by(name, |setup| Ok(Adapter::<S>::open(setup)?))
     }
 
     /// Like [`of`](Self::of), for a cluster that this function builds.
-    #[must_use]
     pub const fn opened_by(
         name: &'static str,
         open: fn(&Setup) -> Result<Box<dyn Cluster>, String>,
@@ -87,7 +85,6 @@ impl Spec {
     }
 
     /// The names of the guided scenarios.
-    #[must_use]
     pub fn scenario_names(&self) -> Vec<&'static str> {
         let headers = self.scenarios.iter().flat_map(|text| numbered(text).next());
         let headers = headers.map(|(_, line)| keyword(line));
@@ -154,13 +151,11 @@ pub struct Goal {
 
 impl Goal {
     /// A goal that is missed after `within_ms` without a fault, at the system's usual latency.
-    #[must_use]
     pub const fn new(name: &'static str, text: &'static str, within_ms: u64) -> Self {
         Self { name, text, within_ms }
     }
 
     /// The report that this goal is not met, for [`System::unmet_goals`].
-    #[must_use]
     pub fn unmet(&self, reason: impl Into<String>) -> Violation {
         Violation { invariant: self.name, detail: reason.into() }
     }
@@ -184,7 +179,6 @@ enum Range {
 
 impl Setting {
     /// A whole number from `min` to `max`.
-    #[must_use]
     pub const fn number(
         name: &'static str,
         label: &'static str,
@@ -196,7 +190,6 @@ impl Setting {
     }
 
     /// One of these words. The first is the default.
-    #[must_use]
     pub const fn choice(
         name: &'static str,
         label: &'static str,
@@ -206,13 +199,11 @@ impl Setting {
     }
 
     /// Any word, which the system validates itself. The default is empty.
-    #[must_use]
     pub const fn word(name: &'static str) -> Self {
         Self { name, label: name, range: Range::Word, is_live: false }
     }
 
     /// Lets the command `set` change this setting during a run: see [`System::set`].
-    #[must_use]
     pub const fn live(self) -> Self {
         Self { is_live: true, ..self }
     }
@@ -268,13 +259,11 @@ pub struct Action {
 
 impl Action {
     /// An action whose first word is a node.
-    #[must_use]
     pub const fn on_node(name: &'static str, label: &'static str) -> Self {
         Self { name, label, is_on_node: true, arguments: [None; 4] }
     }
 
     /// An action on the whole system.
-    #[must_use]
     pub const fn global(name: &'static str, label: &'static str) -> Self {
         Self { is_on_node: false, ..Self::on_node(name, label) }
     }
@@ -283,7 +272,6 @@ impl Action {
     ///
     /// # Panics
     /// If the action has four arguments already.
-    #[must_use]
     pub const fn with(mut self, argument: &'static str, example: &'static str) -> Self {
         let mut free = 0;
         while self.arguments[free].is_some() {
@@ -358,7 +346,6 @@ impl Setup {
     }
 
     /// The system's entry in the table.
-    #[must_use]
     pub fn spec(&self) -> &Spec {
         &self.spec
     }
@@ -367,7 +354,6 @@ impl Setup {
     ///
     /// # Panics
     /// If the system has no such setting.
-    #[must_use]
     pub fn number(&self, name: &str) -> u64 {
         self.values[name].as_u64().expect("the setting is a number")
     }
@@ -376,31 +362,26 @@ impl Setup {
     ///
     /// # Panics
     /// If the system has no such setting.
-    #[must_use]
     pub fn choice(&self, name: &str) -> &str {
         self.values[name].as_str().expect("the setting is a word")
     }
 
     /// The rule that is removed, if any.
-    #[must_use]
     pub fn rules(&self) -> Without {
         self.rules
     }
 
     /// The seed of all random draws.
-    #[must_use]
     pub fn seed(&self) -> u64 {
         self.values.get("seed").and_then(Value::as_u64).unwrap_or(0)
     }
 
     /// The nodes from 1 to the setting `nodes`.
-    #[must_use]
     pub fn ids(&self) -> Vec<NodeId> {
         (1..=self.number("nodes")).map(NodeId).collect()
     }
 
     /// A plan without faults, in which the delay of each link is within 20 % of `latency`.
-    #[must_use]
     pub fn plan(&self, transport: Transport) -> Plan {
         let latency = self.values.get("latency").and_then(Value::as_u64);
         let latency = Duration::from_millis(latency.unwrap_or(0));

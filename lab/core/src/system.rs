@@ -39,9 +39,7 @@ pub trait System: Sized {
     const COMMANDS: &'static [&'static str] = &[];
 
     /// Builds a simulation in which nothing has run.
-    ///
-    /// # Errors
-    /// A message for the user, if the settings contradict each other.
+    /// The error is a message for the user, if the settings contradict each other.
     fn build(setup: &Setup) -> Result<(Self, SimOf<Self>), String>;
 
     /// Describes a node, which may be down. The field `role` is shown beside the node.
@@ -71,17 +69,13 @@ pub trait System: Sized {
     }
 
     /// Performs an action, and returns its sentence.
-    ///
-    /// # Errors
-    /// A message for the user. Nothing may have changed.
+    /// The error is a message for the user. Nothing may have changed.
     fn act(&mut self, sim: &mut SimOf<Self>, name: &str, words: &[&str]) -> Result<String, String> {
         Ok(self.execute(sim, name, words)?)
     }
 
     /// Like [`act`](Self::act), whose default calls it, but with the shared type of errors.
-    ///
-    /// # Errors
-    /// A message for the user. Nothing may have changed.
+    /// The error is a message for the user. Nothing may have changed.
     fn execute(
         &mut self,
         sim: &mut SimOf<Self>,
@@ -92,9 +86,7 @@ pub trait System: Sized {
     }
 
     /// Changes a [live](crate::Setting::live) setting. The value is within the setting's range.
-    ///
-    /// # Errors
-    /// A message for the user. Nothing may have changed.
+    /// The error is a message for the user. Nothing may have changed.
     fn set(&mut self, sim: &mut SimOf<Self>, name: &str, value: &str) -> Result<(), String> {
         Err(format!("{name} cannot change during a run"))
     }

@@ -19,7 +19,6 @@ pub fn play(spec: &Spec, commands: &str) -> Value {
 ///
 /// # Panics
 /// If `state` does not list its invariants.
-#[must_use]
 pub fn broken(state: &Value) -> Vec<&str> {
     let invariants = state["invariants"].as_array().expect("a state lists its invariants");
     let broken = invariants.iter().filter(|invariant| !invariant["broken"].is_null());

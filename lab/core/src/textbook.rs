@@ -21,7 +21,6 @@ impl Textbook {
     pub const NONE: Self = Self::new("", "", &[]);
 
     /// The paper cited as `source`, and one note for each way in which the system differs from it.
-    #[must_use]
     pub const fn new(
         source: &'static str,
         url: &'static str,
@@ -31,19 +30,16 @@ impl Textbook {
     }
 
     /// Renames fields of a node's view, such as `vote` or `peers.next`. An empty name hides a field.
-    #[must_use]
     pub const fn fields(self, fields: Names) -> Self {
         Self { fields, ..self }
     }
 
     /// Renames kinds of messages.
-    #[must_use]
     pub const fn messages(self, messages: Names) -> Self {
         Self { messages, ..self }
     }
 
     /// Renames timers.
-    #[must_use]
     pub const fn timers(self, timers: Names) -> Self {
         Self { timers, ..self }
     }

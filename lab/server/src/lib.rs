@@ -42,13 +42,11 @@ pub const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/files.rs
 pub type Files = fn(&str) -> Option<Cow<'static, [u8]>>;
 
 /// The contents of an embedded file.
-#[must_use]
 pub fn file(path: &str) -> Option<&'static [u8]> {
     FILES.iter().find(|(name, _)| *name == path).map(|(_, contents)| *contents)
 }
 
 /// The line that offers the page at `url` to a browser outside this system. It holds a secret.
-#[must_use]
 pub fn offer_link(url: &str) -> String {
     link::offer(url, &link::token())
 }
@@ -64,9 +62,7 @@ pub struct Server {
 
 impl Server {
     /// Listens on this port of 127.0.0.1. Port 0 selects a free one.
-    ///
-    /// # Errors
-    /// The port is in use, or not allowed.
+    /// Errors: the port is in use, or not allowed.
     pub async fn bind(port: u16) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await?;
         let address = listener.local_addr()?;
@@ -74,19 +70,16 @@ impl Server {
     }
 
     /// Adds a teacher's scenarios and exercises to the built-in ones.
-    #[must_use]
     pub fn with_course(self, course: Course) -> Self {
         Self { course, ..self }
     }
 
     /// Adds the systems' other names, and the facts about them that the start page shows.
-    #[must_use]
     pub fn with_catalogue(self, catalogue: Catalogue) -> Self {
         Self { catalogue, ..self }
     }
 
     /// The address of the page, with `commands` as its fragment.
-    #[must_use]
     pub fn url(&self, commands: &str) -> String {
         let fragment = utf8_percent_encode(commands, ESCAPED).to_string().replace(' ', "+");
         let mark = if commands.is_empty() { "" } else { "#" };

@@ -13,7 +13,6 @@ use crate::{Files, IDLE_TIMEOUT, MAX_CONNECTIONS, Server};
 
 impl Server {
     /// The address of the page that shows the recording.
-    #[must_use]
     pub fn recording_url(&self) -> String {
         format!("http://{}/run/index.html", self.address)
     }

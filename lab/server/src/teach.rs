@@ -54,9 +54,7 @@ pub struct Student {
 }
 
 /// Reads a course, and plays all its scenarios and answers.
-///
-/// # Errors
-/// The file cannot be read, is empty, or has a mistake.
+/// Errors: the file cannot be read, is empty, or has a mistake.
 pub fn read_course(path: &Path, systems: &[Spec]) -> Result<Course, Error> {
     let text = fs::read_to_string(path).map_err(|error| Error::Read(path.into(), error))?;
     let mistake = |error| Error::Course(path.into(), error);
@@ -70,9 +68,7 @@ pub fn read_course(path: &Path, systems: &[Spec]) -> Result<Course, Error> {
 
 /// Writes the static site to `site`, which must be new, empty, or hold an earlier export. The site
 /// gets `course` without its answers. Without a course, that of an earlier export stays.
-///
-/// # Errors
-/// The program does not include the site, the directory holds other files, or writing fails.
+/// Errors: the program does not include the site, the directory holds other files, or writing fails.
 pub fn export(site: &Path, course: Option<&Course>) -> Result<(), Error> {
     site::write(site, site::MODULE, course)
 }
@@ -81,9 +77,7 @@ pub fn export(site: &Path, course: Option<&Course>) -> Result<(), Error> {
 ///
 /// The students had to solve the exercises `wanted`. If there are none, those of `course` count,
 /// and otherwise all that any student has answered.
-///
-/// # Errors
-/// `answers` cannot be read or has no answer, or a wanted exercise does not exist.
+/// Errors: `answers` cannot be read or has no answer, or a wanted exercise does not exist.
 pub fn grade(
     answers: &Path,
     systems: &[Spec],
@@ -179,7 +173,6 @@ fn read_answers(path: &Path) -> Result<String, Error> {
 
 impl Grades {
     /// Whether every student has solved every exercise.
-    #[must_use]
     pub fn all_are_solved(&self) -> bool {
         self.students.iter().all(|student| student.unsolved.is_empty())
     }

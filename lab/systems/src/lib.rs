@@ -36,13 +36,11 @@ pub static SERVICES: &[&Spec] = &[
 ];
 
 /// All systems, in the order of the menu.
-#[must_use]
 pub fn all() -> Vec<Spec> {
     with_services(SERVICES)
 }
 
 /// The systems of all protocols and the key-value service, followed by `services`.
-#[must_use]
 pub fn with_services(services: &[&Spec]) -> Vec<Spec> {
     let protocols = synod_lab_protocols::SYSTEMS.iter().chain([&kv::SPEC]);
     protocols.chain(services.iter().copied()).copied().collect()

@@ -153,9 +153,7 @@ impl Error {
 impl Command {
     /// Runs the command, and calls `print` with each line of its report. Setting `interrupted` ends
     /// it early.
-    ///
-    /// # Errors
-    /// See [`Error`]. A program that fails its test is no error.
+    /// Errors: see [`Error`]. A program that fails its test is no error.
     pub fn run(
         &self,
         print: &mut dyn FnMut(&str),

@@ -103,9 +103,7 @@ fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Reads a recorded run, and returns its JSON text for the lab's page.
-///
-/// # Errors
-/// If the file cannot be read, or holds no run.
+/// Fails if the file cannot be read, or holds no run.
 pub fn read_recording(path: &Path) -> Result<String, Error> {
     read(path).map(|(text, _)| text)
 }

@@ -8,8 +8,8 @@ use std::sync::atomic::AtomicBool;
 
 use clap::Parser;
 use serde_json::Value;
-use synod_lab_tester::{Command, Verdict};
 use synod_error::ErrorMessage;
+use synod_lab_tester::{Command, Verdict};
 use tempfile::TempDir;
 
 #[derive(Parser)]

@@ -34,7 +34,6 @@ pub enum Format {
 
 impl Format {
     /// The format whose signature `head` starts with.
-    #[must_use]
     pub fn of_head(head: &[u8]) -> Self {
         match head {
             [0x1f, 0x8b, 8, ..] => Self::Gzip,
@@ -53,9 +52,7 @@ impl Format {
     }
 
     /// The format of a file. Both zstd and lz4 may start with skippable frames, as `pzstd` writes.
-    ///
-    /// # Errors
-    /// If the file cannot be read.
+    /// Fails if the file cannot be read.
     pub fn of_file(file: &mut (impl Read + Seek)) -> io::Result<Self> {
         let mut offset = 0;
         for _ in 0..MAX_LEADING_FRAMES {
@@ -71,7 +68,6 @@ impl Format {
     }
 
     /// The name of the format, for messages.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Plain => "plain",

@@ -29,7 +29,6 @@ pub struct Destination {
 
 impl Destination {
     /// Uses an existing folder. Writing more than `max_bytes` fails with [`ErrorKind::QuotaExceeded`].
-    #[must_use]
     pub fn new(folder: &Path, max_bytes: u64) -> Self {
         Self {
             root: folder.into(),
@@ -41,21 +40,17 @@ impl Destination {
     }
 
     /// Refuses these names at the top of the folder.
-    #[must_use]
     pub fn reserving(self, reserved: &'static [&'static str]) -> Self {
         Self { reserved, ..self }
     }
 
     /// Makes all writing fail once another thread sets `is_cancelled`.
-    #[must_use]
     pub fn cancelled_by(self, is_cancelled: Arc<AtomicBool>) -> Self {
         Self { is_cancelled, ..self }
     }
 
     /// Creates a file with these contents, and any missing folders above it.
-    ///
-    /// # Errors
-    /// If the path is refused, the limit is reached, or reading or writing fails.
+    /// Fails if the path is refused, the limit is reached, or reading or writing fails.
     pub fn write(&mut self, path: &Path, mode: u32, mut contents: impl Read) -> io::Result<File> {
         let path = self.vacate(path)?;
         let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;

@@ -25,9 +25,7 @@ const MAX_LINK_BYTES: u64 = 4_096;
 impl Destination {
     /// Unpacks a zip archive, or a tar archive with any [`Format`], into the subfolder `folder`,
     /// which may be empty. The content determines the kind.
-    ///
-    /// # Errors
-    /// As [`write`](Self::write), or if the archive is damaged or holds a device or a pipe. Entries
+    /// Errors: as [`write`](Self::write), or if the archive is damaged or holds a device or a pipe. Entries
     /// before the error remain.
     pub fn unpack(&mut self, mut archive: File, folder: &Path) -> io::Result<()> {
         archive.rewind()?;

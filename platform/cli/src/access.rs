@@ -21,9 +21,7 @@ pub struct AccessArgs {
 
 impl AccessArgs {
     /// Adds the flags to the rule of this process, and returns the rule. Call it before listening.
-    ///
-    /// # Errors
-    /// If a user does not exist.
+    /// Fails if a user does not exist.
     pub fn install(&self) -> Result<PlainAccess> {
         let Self { insecure, local_users } = self.clone();
         install(PlainSettings { insecure, local_users, trusted_hosts: Vec::new() })
@@ -31,9 +29,7 @@ impl AccessArgs {
 }
 
 /// Adds `settings` to the rule of this process, and returns the rule.
-///
-/// # Errors
-/// If a user does not exist, or a host is malformed.
+/// Fails if a user does not exist, or a host is malformed.
 pub fn install(settings: PlainSettings) -> Result<PlainAccess> {
     let settings = PlainAccess::current().settings().clone().and(settings);
     let access = PlainAccess::new(settings).map_err(refused)?;
@@ -42,9 +38,7 @@ pub fn install(settings: PlainSettings) -> Result<PlainAccess> {
 }
 
 /// Refuses faulty variables, which the rule would otherwise leave out.
-///
-/// # Errors
-/// A message that names the fault.
+/// The error is a message that names the fault.
 pub fn check_environment() -> Result<()> {
     PlainSettings::from_environment().and_then(PlainAccess::new).map_err(refused)?.install();
     Ok(())

@@ -75,7 +75,6 @@ impl Exit {
 /// A command that failed.
 #[derive(Debug)]
 pub struct Failure {
-    /// The exit code.
     pub exit: Exit,
     /// The message: what happened, whether anything changed, and what to do.
     pub what: String,

@@ -57,7 +57,6 @@ pub fn run_as_gate() -> Option<ExitCode> {
 }
 
 /// The failure for a command that could not be started.
-#[must_use]
 pub fn cannot_start(program: &OsStr, error: &io::Error) -> Failure {
     Failure::usage(format!("cannot start {}: {error}; nothing was changed", program.display()))
 }

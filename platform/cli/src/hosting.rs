@@ -19,7 +19,6 @@ const DEFAULT_DIR: &str = "synod-data";
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The folder with this process's keys and `cluster.toml`, if `synod init`, `join` or `connect` made it.
-#[must_use]
 pub fn joined_folder() -> Option<PathBuf> {
     let mut files = Connector::current().environment().into_iter();
     let (_, authorities) = files.find(|(variable, _)| *variable == "SYNOD_CA")?;
@@ -28,7 +27,6 @@ pub fn joined_folder() -> Option<PathBuf> {
 }
 
 /// The advice for a cluster of which no node answers.
-#[must_use]
 pub fn unreachable_advice() -> &'static str {
     match joined_folder() {
         // `synod up` would start another cluster, and later commands might go to that one.
@@ -38,7 +36,6 @@ pub fn unreachable_advice() -> &'static str {
 }
 
 /// The advice for a cluster that lacks `service`.
-#[must_use]
 pub fn how_to_add(service: &str) -> String {
     match joined_folder() {
         Some(_) => format!(
@@ -50,7 +47,6 @@ pub fn how_to_add(service: &str) -> String {
 
 /// Rewords the failure of a request to `service`, if the cluster is known to lack that
 /// service. `cluster` is the value of `--cluster`. The exit code stays, because scripts rely on it.
-#[must_use]
 pub fn explain(mut failure: Failure, service: &str, cluster: Option<&str>) -> Failure {
     // Any other code shows that the service has answered.
     let is_refusal = matches!(failure.exit, Exit::Usage | Exit::NotDone | Exit::Unreachable);

@@ -36,9 +36,7 @@ fn unreadable(path: &Path, why: &dyn std::fmt::Display) -> Failure {
 }
 
 /// Reads all of standard input.
-///
-/// # Errors
-/// If standard input is closed, cannot be read, or has more than `max_bytes`. Reading stops at that
+/// Fails if standard input is closed, cannot be read, or has more than `max_bytes`. Reading stops at that
 /// limit.
 pub fn stdin(max_bytes: usize) -> io::Result<Vec<u8>> {
     if is_closed()? {

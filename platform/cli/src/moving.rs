@@ -44,13 +44,11 @@ pub struct MoveArgs {
 
 impl MoveArgs {
     /// Whether the target may have data.
-    #[must_use]
     pub fn replaces(&self) -> bool {
         self.replace || self.delete_extra
     }
 
     /// Whether `--accept` names this gap.
-    #[must_use]
     pub fn accepts(&self, gap: &str) -> bool {
         self.accept.iter().any(|accepted| accepted == gap)
     }
@@ -73,7 +71,6 @@ pub fn report(is_json: bool, line: impl Display) {
 }
 
 /// The sum of a metric's series on a page in Prometheus's format. `None` if it has none.
-#[must_use]
 pub fn metric(page: &str, name: &str) -> Option<u64> {
     let series = page.lines().filter_map(|line| line.strip_prefix(name));
     let values = series
@@ -96,7 +93,6 @@ pub struct Findings<'a> {
 
 impl<'a> Findings<'a> {
     /// Begins a check.
-    #[must_use]
     pub fn new(args: &'a MoveArgs, is_json: bool) -> Self {
         let (gaps, not_checked, unaccepted, obstacles) = Default::default();
         Self { args, is_json, gaps, not_checked, unaccepted, obstacles }
@@ -227,20 +223,17 @@ impl Comparison {
     /// Counts the verdict on the key or node `name`.
     pub fn add(&mut self, verdict: Match, name: &[u8]) {
         self.counts[verdict as usize] += 1;
-        if !matches!(verdict, Match::Equal | Match::Expired) && self.count(verdict) <= MAX_NAMED
-        {
+        if !matches!(verdict, Match::Equal | Match::Expired) && self.count(verdict) <= MAX_NAMED {
             self.named.push((verdict, format!("\"{}\"", name.escape_ascii())));
         }
     }
 
     /// The number of keys or nodes with this verdict.
-    #[must_use]
     pub fn count(&self, verdict: Match) -> u64 {
         self.counts[verdict as usize]
     }
 
     /// The first names with this verdict, separated by commas.
-    #[must_use]
     pub fn names(&self, verdict: Match) -> String {
         let named = self.named.iter().filter(|(own, _)| *own == verdict);
         let rest = (self.count(verdict) > MAX_NAMED).then_some("...");
@@ -248,7 +241,6 @@ impl Comparison {
     }
 
     /// Whether both sides are equal, allowing for expiry.
-    #[must_use]
     pub fn is_equal(&self) -> bool {
         self.named.is_empty()
     }
@@ -267,7 +259,6 @@ impl Comparison {
     }
 
     /// Prints the result of `--compare`, and returns its exit code.
-    #[must_use]
     pub fn conclude(&self, args: &MoveArgs, is_json: bool) -> Exit {
         self.print(is_json);
         if is_json {
@@ -288,7 +279,6 @@ pub struct Progress {
 
 impl Progress {
     /// Begins `step`, whose work is counted in `unit`.
-    #[must_use]
     pub fn new(step: &'static str, unit: &'static str) -> Self {
         Self { step, unit, done: 0, reported: Instant::now() }
     }

@@ -12,9 +12,7 @@ use synod_io::file::{create_dir_durably, sync_dir};
 use crate::exit::{Exit, Failure, Result};
 
 /// The folder `synod` in `$XDG_STATE_HOME`, or else in `~/.local/state`.
-///
-/// # Errors
-/// If the user has no home directory.
+/// Fails if the user has no home directory.
 pub fn base() -> Result<PathBuf> {
     // The XDG specification declares a relative path invalid.
     let named = env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
@@ -24,9 +22,7 @@ pub fn base() -> Result<PathBuf> {
 }
 
 /// The directory for `name`, such as `elect/node1`. Changes nothing.
-///
-/// # Errors
-/// If the user has no home directory, the default is a link to a missing directory, or both the
+/// Fails if the user has no home directory, the default is a link to a missing directory, or both the
 /// default and the working folder have state.
 pub fn find(name: &str) -> Result<PathBuf> {
     // The old working folder may be deleted or not mounted. A new directory would forget promises.
@@ -63,9 +59,7 @@ pub fn find(name: &str) -> Result<PathBuf> {
 }
 
 /// Like [`find`], and makes later starts in any working folder find the same directory.
-///
-/// # Errors
-/// As [`find`].
+/// Errors: as [`find`].
 pub fn claim(name: &str) -> Result<PathBuf> {
     let dir = find(name)?;
     if let Ok(default) = base().map(|base| base.join(name))

@@ -79,7 +79,6 @@ impl Target {
     }
 
     /// The addresses for requests over HTTP, for commands that need no `http` in `cluster.toml`.
-    #[must_use]
     pub fn http_or_client_addresses(&self) -> Vec<String> {
         let listed = self.cluster.as_ref().map(Cluster::http_or_client_addresses);
         listed.unwrap_or_else(|| self.addresses.clone())

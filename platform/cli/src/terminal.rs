@@ -27,7 +27,6 @@ pub struct Terminal {
 
 impl Terminal {
     /// Shares the terminal with `command`. Returns `None` if this process has no terminal.
-    #[must_use]
     pub fn share(command: &Running) -> Option<Self> {
         Some(Self {
             device: File::open("/dev/tty").ok()?,

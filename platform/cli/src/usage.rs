@@ -20,7 +20,6 @@ const RESOURCES: [(&str, &str); 4] =
     [("disk", "_bytes"), ("memory", "_bytes"), ("buffers", "_bytes"), ("connections", "")];
 
 /// The figures in a node's health, if it has any.
-#[must_use]
 pub fn of(health: &NodeHealth) -> Option<Usage<'_>> {
     let mut usage = Usage::new();
     for (name, service) in &health.services {
@@ -34,7 +33,6 @@ pub fn of(health: &NodeHealth) -> Option<Usage<'_>> {
 }
 
 /// A table of the largest users of each resource on each node, if any is in use.
-#[must_use]
 pub fn table(nodes: &BTreeMap<u64, Usage<'_>>) -> Option<Table> {
     // Scripts find the rows of nodes and services by their first word, so neither comes first here.
     let mut table = crate::output::table(&["resource", "node", "used by (% of its limit)"]);

@@ -16,9 +16,7 @@ use crate::wire::{FromServer, write_admin};
 use crate::{Nodes, NotOperated, OpenError, Operator, Options};
 
 /// Sends one admin request to the node that serves clients at `address`.
-///
-/// # Errors
-/// [`OpenError`] if the node cannot be reached or does not answer in time.
+/// Fails with [`OpenError`] if the node cannot be reached or does not answer in time.
 pub async fn ask_admin(
     address: &str,
     request: &AdminRequest,
@@ -65,9 +63,7 @@ impl Operator {
     }
 
     /// Has the leader change the cluster's state, retrying until the deadline.
-    ///
-    /// # Errors
-    /// [`NotOperated::NotDone`] if the change is refused, for example during an upgrade.
+    /// Fails with [`NotOperated::NotDone`] if the change is refused, for example during an upgrade.
     pub async fn change_cluster(&self, command: ClusterCommand) -> Result<(), NotOperated> {
         let request = AdminRequest::Change(command);
         let refused = |why: &str| Err(NotOperated::NotDone(format!("{why}; nothing was changed")));

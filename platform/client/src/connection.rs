@@ -62,7 +62,6 @@ impl From<Goodbye> for OpenError {
 
 impl OpenError {
     /// The server's cluster, if it is not the one that was asked for.
-    #[must_use]
     pub fn other_cluster(&self) -> Option<ClusterId> {
         match self {
             Self::OtherCluster(cluster) => Some(*cluster),
@@ -71,7 +70,6 @@ impl OpenError {
     }
 
     /// Whether access was denied because of a certificate, a password or a missing permission.
-    #[must_use]
     pub fn is_denial(&self) -> bool {
         match self {
             Self::Denied(_) => true,
@@ -88,7 +86,6 @@ impl OpenError {
 
     /// Whether a retry would be denied too. A node that has not loaded its users yet denies
     /// credentials only for the time being.
-    #[must_use]
     pub fn is_lasting_denial(&self) -> bool {
         self.is_denial() && !matches!(self, Self::Denied(Denial::ForNow(_)))
     }

@@ -33,9 +33,7 @@ impl KvClient {
     /// Deletes all keys with `prefix` in ascending order, and calls `on_progress` with the running count
     /// after each batch. A batch deletes up to a thousand small keys at one revision, so other
     /// clients may see a partial deletion.
-    ///
-    /// # Errors
-    /// [`NotAllDeleted`] if reading or deleting a batch fails.
+    /// Fails with [`NotAllDeleted`] if reading or deleting a batch fails.
     pub async fn delete_prefix(
         &self,
         prefix: impl Into<Bytes>,

@@ -16,9 +16,7 @@ const TRANSFER_TIME: Duration = Duration::from_millis(200);
 
 impl Operator {
     /// Makes `node`, or else the leader of the cluster, lead every service that it hosts.
-    ///
-    /// # Errors
-    /// [`NotOperated`] if a leader refuses, or a service has not moved by the deadline.
+    /// Fails with [`NotOperated`] if a leader refuses, or a service has not moved by the deadline.
     pub async fn lead_services(&self, mut node: Option<NodeId>) -> Result<(), NotOperated> {
         loop {
             let nodes = self.nodes(ANSWER).await;

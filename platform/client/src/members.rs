@@ -86,7 +86,6 @@ pub enum Visibility {
 
 impl Visibility {
     /// The visibility of a member with this contact. A founding member has none, and is listed.
-    #[must_use]
     pub fn of(contact: Option<&Contact>) -> Self {
         if contact.is_none_or(Contact::serves_clients) { Self::Listed } else { Self::Hidden }
     }
@@ -132,32 +131,27 @@ impl Operator {
     }
 
     /// Adds known client addresses of nodes.
-    #[must_use]
     pub fn knowing(mut self, known: impl IntoIterator<Item = (String, NodeId)>) -> Self {
         self.known.extend(known);
         self
     }
 
     /// Sets the deadline of all operations.
-    #[must_use]
     pub fn until(self, deadline: Instant) -> Self {
         Self { deadline, ..self }
     }
 
     /// Extends the deadline for as long as a catching-up node makes progress.
-    #[must_use]
     pub fn patient(self) -> Self {
         Self { is_patient: true, ..self }
     }
 
     /// Lets removals drop the last copies of data. Otherwise the leader refuses them.
-    #[must_use]
     pub fn accepting_data_loss(self) -> Self {
         Self { accepts_data_loss: true, ..self }
     }
 
     /// Sets a callback that receives the lag of a catching-up node, in entries.
-    #[must_use]
     pub fn on_lag(self, lacks: impl FnMut(NodeId, u64) + Send + Sync + 'static) -> Self {
         Self { lacks: Box::new(lacks), ..self }
     }
@@ -168,9 +162,7 @@ impl Operator {
     }
 
     /// Waits for a leader, then returns the status of all nodes.
-    ///
-    /// # Errors
-    /// [`NotOperated`] if no node leads before the deadline.
+    /// Fails with [`NotOperated`] if no node leads before the deadline.
     pub async fn led(&self) -> Result<Nodes, NotOperated> {
         let mut reported = None;
         loop {
@@ -197,9 +189,7 @@ impl Operator {
     }
 
     /// Adds the node with client address `address`, and waits until it is ready.
-    ///
-    /// # Errors
-    /// [`NotOperated`].
+    /// Fails with [`NotOperated`].
     pub async fn add(
         &mut self,
         address: &str,
@@ -224,9 +214,7 @@ impl Operator {
     /// Replaces `old` with the node at `address`, and waits until that node is ready. It may be the
     /// same node with a new directory. The replacement of a hidden node or an arbiter inherits that
     /// role.
-    ///
-    /// # Errors
-    /// [`NotOperated`].
+    /// Fails with [`NotOperated`].
     pub async fn replace(&mut self, old: NodeId, address: &str) -> Result<(), NotOperated> {
         let (new, mut contact) = self.newcomer(address).await?;
         let members = self.led().await?.members;
@@ -259,18 +247,14 @@ impl Operator {
     }
 
     /// Changes the members.
-    ///
-    /// # Errors
-    /// [`NotOperated`].
+    /// Fails with [`NotOperated`].
     pub async fn change(&mut self, changes: Vec<Change>) -> Result<(), NotOperated> {
         self.ask(Operation::Change { changes, accepts_loss: self.accepts_data_loss }).await
     }
 
     /// Waits until every service has adopted the cluster's membership. Services do so whether or
     /// not a caller waits. Nodes that do not host a service are ignored for it.
-    ///
-    /// # Errors
-    /// [`NotOperated`] if a service has not done so by the deadline.
+    /// Fails with [`NotOperated`] if a service has not done so by the deadline.
     pub async fn followed(&self) -> Result<(), NotOperated> {
         let mut pending = String::from("no node has reported on the services");
         loop {
@@ -296,9 +280,7 @@ impl Operator {
     }
 
     /// Hands leadership over, to this node or else to the best one.
-    ///
-    /// # Errors
-    /// [`NotOperated`].
+    /// Fails with [`NotOperated`].
     pub async fn lead(&mut self, node: Option<NodeId>) -> Result<(), NotOperated> {
         self.ask(Operation::Transfer { to: node }).await
     }

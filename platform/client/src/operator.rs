@@ -34,9 +34,7 @@ pub enum Operated {
 }
 
 /// Returns the status of the node at `address`, which need not be the leader.
-///
-/// # Errors
-/// [`OpenError`] if the node cannot be reached or does not answer in time.
+/// Fails with [`OpenError`] if the node cannot be reached or does not answer in time.
 pub async fn status_of(address: &str, options: &Options) -> Result<NodeReport, OpenError> {
     match ask(address, options, |_, out| write_status(0, out)).await? {
         Outcome::Status(report) => Ok(report),
@@ -46,9 +44,7 @@ pub async fn status_of(address: &str, options: &Options) -> Result<NodeReport, O
 
 /// Reads from the applied state of the node at `address` only. Returns `None` if the node has not
 /// reached revision `at_least`.
-///
-/// # Errors
-/// [`OpenError`] if the node cannot be reached or does not answer in time.
+/// Fails with [`OpenError`] if the node cannot be reached or does not answer in time.
 pub async fn look(
     address: &str,
     query: &Query,
@@ -63,9 +59,7 @@ pub async fn look(
 }
 
 /// Finds the leader's client address, starting from some of the cluster's servers.
-///
-/// # Errors
-/// [`ReadError`] if the leader was not found or not reached in time.
+/// Fails with [`ReadError`] if the leader was not found or not reached in time.
 pub async fn leader_of<A: Into<String>>(
     addresses: impl IntoIterator<Item = A>,
     options: &Options,
@@ -80,9 +74,7 @@ pub async fn leader_of<A: Into<String>>(
 }
 
 /// Asks the node at `address` to operate on its group.
-///
-/// # Errors
-/// [`OpenError`] if it cannot be reached, or does not answer in time: the operation may or may not
+/// Fails with [`OpenError`] if it cannot be reached, or does not answer in time: the operation may or may not
 /// have taken effect.
 pub async fn operate(
     address: &str,

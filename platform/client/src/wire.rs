@@ -54,7 +54,6 @@ pub enum FromServer {
     /// The client addresses (`host:port`) of all members known to the server, itself included. Sent
     /// after the welcome and on every change.
     Members(Vec<String>),
-    /// A message for the watch with this id.
     Watch(u64, WatchMessage),
     /// All events up to this revision have been sent to every watch of the connection that has
     /// begun and not ended.

@@ -32,9 +32,7 @@ pub struct Background {
 
 impl Background {
     /// Starts `synod up` for the existing cluster in `dir`.
-    ///
-    /// # Errors
-    /// If its log cannot be written, or the process cannot be started.
+    /// Fails if its log cannot be written, or the process cannot be started.
     pub fn start(dir: &Path, program: &Program, restart: bool) -> io::Result<Self> {
         use std::os::unix::process::CommandExt;
         let log = dir.join(LOG_FILE);
@@ -57,9 +55,7 @@ impl Background {
     }
 
     /// The exit status, if the process has ended.
-    ///
-    /// # Errors
-    /// Any error from the system call.
+    /// Errors: any error from the system call.
     pub fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
         self.process.try_wait()
     }

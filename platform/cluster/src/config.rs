@@ -123,7 +123,6 @@ pub struct Node {
     /// The settings of the log. `raft` is the section's old name.
     #[serde(default, alias = "raft", skip_serializing_if = "LogSettings::is_default")]
     pub log: LogSettings,
-    /// The node's limits.
     #[serde(default, skip_serializing_if = "LimitSettings::is_default")]
     pub limits: LimitSettings,
     /// The TLS settings. With them the node also hosts the user service and checks permissions.
@@ -147,9 +146,7 @@ pub struct Listen {
 
 impl Cluster {
     /// Reads a `cluster.toml`.
-    ///
-    /// # Errors
-    /// If the file cannot be read, or describes no cluster.
+    /// Fails if the file cannot be read, or describes no cluster.
     pub fn read(path: &Path) -> Result<Self> {
         let text = read_text(path)?;
         let mut cluster: Self = parse(path, &text)?;
@@ -161,14 +158,12 @@ impl Cluster {
     }
 
     /// The addresses of the nodes that serve HTTP.
-    #[must_use]
     pub fn http_addresses(&self) -> Vec<String> {
         self.nodes.iter().filter_map(|node| node.http.clone()).collect()
     }
 
     /// As [`http_addresses`](Self::http_addresses), or the addresses for clients if there are none. A
     /// file for clients may leave `http` out, since a node's other ports serve HTTP too.
-    #[must_use]
     pub fn http_or_client_addresses(&self) -> Vec<String> {
         let listed = self.http_addresses();
         if listed.is_empty() {
@@ -179,7 +174,6 @@ impl Cluster {
     }
 
     /// The file's text.
-    #[must_use]
     pub fn to_toml(&self) -> String {
         let head =
             "# A synod cluster: its id, and where clients, peers and metrics of each node are.\n";
@@ -199,17 +193,13 @@ impl Cluster {
 
 impl Node {
     /// Reads and checks a node's file.
-    ///
-    /// # Errors
-    /// If it is unreadable or invalid.
+    /// Fails if it is unreadable or invalid.
     pub fn read(path: &Path) -> Result<Self> {
         Self::of(path, &read_text(path)?)
     }
 
     /// Parses and checks `text`. Relative paths are resolved against the directory of `path`.
-    ///
-    /// # Errors
-    /// If the text is invalid.
+    /// Fails if the text is invalid.
     pub fn of(path: &Path, text: &str) -> Result<Self> {
         let node = Self::from_text(text).map_err(|mut error| {
             error.set_input(Some(text));
@@ -245,7 +235,6 @@ impl Node {
     }
 
     /// The file's text.
-    #[must_use]
     pub fn to_toml(&self) -> String {
         let head =
             "# One synod node. Every setting has a default: see `docs/reference/config.md`.\n";
@@ -254,20 +243,15 @@ impl Node {
         format!("{head}{}", text.expect("the text was just written as TOML"))
     }
 
-    /// The node's id.
-    #[must_use]
     pub fn id(&self) -> NodeId {
         NodeId(self.id)
     }
 
-    /// The id of the node's cluster.
-    #[must_use]
     pub fn cluster(&self) -> ClusterId {
         ClusterId(self.cluster)
     }
 
     /// The node's part in its group, under this incarnation.
-    #[must_use]
     pub fn part(&self, incarnation: Option<Incarnation>) -> Part {
         let voters = || self.nodes.iter().map(|member| NodeId(member.id)).collect();
         Part { node: self.id(), initial_voters: (!self.join).then(voters), incarnation }
@@ -275,13 +259,10 @@ impl Node {
 
     /// Whether the node hosts every service of its cluster: it joins, and names only the key-value
     /// store.
-    #[must_use]
     pub fn joins_all_services(&self) -> bool {
         self.join && self.services.is_default()
     }
 
-    /// The settings of the log.
-    #[must_use]
     pub fn log_settings(&self) -> LogSettings {
         let fitted = budget::fit_log(self.log.clone(), memory::usable_bytes(), self.disk_bytes());
         LogSettings { max_command_bytes: Some(MAX_COMMAND_BYTES), ..fitted }
@@ -305,7 +286,6 @@ impl Node {
     }
 
     /// The listen addresses for clients, peers and, optionally, HTTP.
-    #[must_use]
     pub fn listen(&self) -> (&str, &str, Option<&str>) {
         let me = self.me();
         let client = self.listen.client.as_ref().unwrap_or(&me.client);
@@ -315,28 +295,24 @@ impl Node {
     }
 
     /// The peer addresses of the other nodes, unresolved. Names are resolved at each dial.
-    #[must_use]
     pub fn peers(&self) -> BTreeMap<NodeId, String> {
         let others = self.nodes.iter().filter(|member| member.id != self.id);
         others.map(|member| (NodeId(member.id), member.peer.clone())).collect()
     }
 
     /// The node's advertised addresses, with this incarnation.
-    #[must_use]
     pub fn contact(&self, incarnation: Incarnation) -> Contact {
         let me = self.me();
         Contact { incarnation, address: me.peer.clone(), client_address: me.client.clone() }
     }
 
     /// This node's entry in the list of nodes.
-    #[must_use]
     pub fn me(&self) -> &Member {
         let me = self.nodes.iter().find(|member| member.id == self.id);
         me.expect("checked when the file was read")
     }
 
     /// The client address of each node.
-    #[must_use]
     pub fn clients(&self) -> BTreeMap<NodeId, String> {
         self.nodes.iter().map(|member| (NodeId(member.id), member.client.clone())).collect()
     }
@@ -360,9 +336,7 @@ impl Listen {
 }
 
 /// Resolves `host:port` to its first address.
-///
-/// # Errors
-/// If the name does not resolve.
+/// Fails if the name does not resolve.
 pub fn resolve(address: &str) -> Result<SocketAddr> {
     let failed = |why: String| {
         let what = format!("cannot resolve {address}: {why}; nothing was changed");
@@ -394,7 +368,6 @@ fn read_text(path: &Path) -> Result<String> {
 }
 
 /// Whether this is `host:port`, with a port above 0.
-#[must_use]
 pub fn is_host_and_port(address: &str) -> bool {
     let is_port = |port: &str| port.parse::<u16>().is_ok_and(|port| port > 0);
     address.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && is_port(port))

@@ -35,7 +35,6 @@ pub enum Layout {
 
 impl Layout {
     /// The layout of `dir`; `None` if it is missing, or holds nothing that this program knows.
-    #[must_use]
     pub fn of(dir: &Path) -> Option<Self> {
         // A member keeps the files of etcd that it started from, so it is looked for first.
         let signs = [
@@ -65,7 +64,6 @@ impl fmt::Display for Layout {
 }
 
 /// The directory with the node's log: `dir` itself, or that within a member's data directory.
-#[must_use]
 pub fn node_dir(dir: &Path) -> PathBuf {
     match Layout::of(dir) {
         Some(Layout::Member) => dir.join(MEMBER_NODE_DIR),
@@ -74,13 +72,11 @@ pub fn node_dir(dir: &Path) -> PathBuf {
 }
 
 /// Whether the node with this directory runs under the name `etcd`.
-#[must_use]
 pub fn is_member(node_dir: &Path) -> bool {
     node_dir.join("..").join(MEMBERS_FILE).exists()
 }
 
 /// Whether the node with this directory may still lack the data of the etcd that it replaces.
-#[must_use]
 pub fn is_adopting(node_dir: &Path) -> bool {
     node_dir.join(ADOPTION_FILE).exists()
 }

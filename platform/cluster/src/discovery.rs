@@ -18,18 +18,14 @@ use crate::lock::{Holder, holder};
 const DEFAULT_CLUSTER_FILE: &str = "synod-data/cluster.toml";
 
 /// The `cluster.toml` for a command that names no cluster, if any is in reach.
-///
-/// # Errors
-/// If several are. A forgotten trial must not take the commands for a real cluster, or the reverse.
+/// Fails if several are. A forgotten trial must not take the commands for a real cluster, or the reverse.
 pub fn default_file() -> Result<Option<PathBuf>> {
     only(in_reach(), "--cluster, or in SYNOD_CLUSTER")
 }
 
 /// The directory of the local cluster, for a command that has no `--dir`. As for `synod up`, a
 /// running cluster in this directory comes first.
-///
-/// # Errors
-/// If several clusters run elsewhere.
+/// Fails if several clusters run elsewhere.
 pub fn local_dir() -> Result<Option<PathBuf>> {
     let mut files = local();
     if files.first().is_some_and(|file| file == Path::new(DEFAULT_CLUSTER_FILE)) {
@@ -52,7 +48,6 @@ fn only(mut clusters: Vec<PathBuf>, way_to_name: &str) -> Result<Option<PathBuf>
 }
 
 /// The `cluster.toml` of each cluster that a command could mean.
-#[must_use]
 pub fn in_reach() -> Vec<PathBuf> {
     merge(local(), joined())
 }
@@ -71,7 +66,6 @@ fn cluster_id(file: &Path) -> Option<u64> {
 
 /// The `cluster.toml` of each running `synod up`, that in this directory first. If none runs, that of
 /// a stopped cluster in this directory.
-#[must_use]
 pub fn local() -> Vec<PathBuf> {
     let here = PathBuf::from(DEFAULT_CLUSTER_FILE);
     let mut files = discovered();
@@ -89,7 +83,6 @@ pub const SYSTEM_HOME: &str = "/etc/synod";
 pub const TLS_FOLDER: &str = "tls";
 
 /// The home of `synod connect`, and of `init` and `join` for any user but root.
-#[must_use]
 pub fn user_home() -> Option<PathBuf> {
     let configured = std::env::var_os("XDG_CONFIG_HOME").filter(|dir| !dir.is_empty());
     let base =
@@ -99,7 +92,6 @@ pub fn user_home() -> Option<PathBuf> {
 
 /// The `cluster.toml` of the cluster that this user has connected to, and of the one that this
 /// machine belongs to. For one cluster, the user's own file is enough.
-#[must_use]
 pub fn joined() -> Vec<PathBuf> {
     let homes = user_home().into_iter().chain([SYSTEM_HOME.into()]);
     let files = homes.map(|home| home.join(TLS_FOLDER).join(CLUSTER_FILE));
@@ -113,7 +105,6 @@ pub fn joined() -> Vec<PathBuf> {
 }
 
 /// Whether commands reach this cluster without a flag, in this directory and in others.
-#[must_use]
 pub fn is_default(cluster: &Path) -> bool {
     match std::env::var_os("SYNOD_CLUSTER") {
         Some(named) if !is_same(named.as_ref(), cluster) => false,
@@ -129,13 +120,11 @@ fn is_same(one: &Path, other: &Path) -> bool {
 }
 
 /// The `synod up` that runs the cluster of this file, if one does.
-#[must_use]
 pub fn runner_of(cluster: &Path) -> Option<Holder> {
     holder(cluster.parent()?)
 }
 
 /// Whether one of these addresses belongs to a node of this file.
-#[must_use]
 pub fn serves(cluster: &Path, addresses: &[String]) -> bool {
     let Ok(cluster) = Cluster::read(cluster) else { return false };
     let mut own = cluster
@@ -151,7 +140,6 @@ pub struct DiscoveryFile(Option<PathBuf>);
 
 impl DiscoveryFile {
     /// Writes the discovery file. If that fails, commands must name the cluster.
-    #[must_use]
     pub fn create(cluster: &Path) -> Self {
         let pid = std::process::id();
         let path = discovery_dir().join(format!("up-{pid}"));

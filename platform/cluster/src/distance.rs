@@ -27,7 +27,6 @@ pub struct Distance {
 
 impl Distance {
     /// Creates the check for a node with this log and these settings.
-    #[must_use]
     pub fn new(engine: EngineName, settings: &LogSettings) -> Self {
         // The membership does not affect the timeout.
         let part = Part::founder(NodeId(1), [NodeId(1)]);

@@ -30,13 +30,11 @@ fn record(incarnation: Incarnation) -> String {
 }
 
 /// Whether the gate of the node in `dir` has opened in an earlier run.
-#[must_use]
 pub fn has_opened(dir: &Path, incarnation: Incarnation) -> bool {
     is_recorded(&dir.join(FILE), incarnation)
 }
 
 /// Whether the node in `dir` has seen the end of its cluster's restore in an earlier run.
-#[must_use]
 pub fn is_restored(dir: &Path, incarnation: Incarnation) -> bool {
     is_recorded(&dir.join(RESTORED_FILE), incarnation)
 }

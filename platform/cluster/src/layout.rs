@@ -48,18 +48,14 @@ pub struct LocalOptions {
 }
 
 /// Locks and reads the cluster in `dir`. Creates one if the directory is empty or missing.
-///
-/// # Errors
-/// If the existing cluster contradicts `options` or is in use, or a new one cannot get its
+/// Fails if the existing cluster contradicts `options` or is in use, or a new one cannot get its
 /// directory or ports.
 pub fn prepare(dir: &Path, options: &LocalOptions) -> Result<(Cluster, DirLock)> {
     prepare_with(dir, options, &[])
 }
 
 /// As [`prepare`], and writes each of the `settings` into the files that name its service.
-///
-/// # Errors
-/// As [`prepare`].
+/// Errors: as [`prepare`].
 pub fn prepare_with(
     dir: &Path,
     options: &LocalOptions,
@@ -215,9 +211,7 @@ fn add_services(file: &Path, services: &[String]) -> Result<()> {
 }
 
 /// Replaces a node's file durably. Only its owner can read it, since a service's table may hold a secret.
-///
-/// # Errors
-/// Any I/O error.
+/// Errors: any I/O error.
 pub fn write_node_file(file: &Path, text: &str) -> std::io::Result<()> {
     let mut replacement = Replacement::create(file, PRIVATE_MODE)?;
     replacement.write_all(text.as_bytes())?;
@@ -238,19 +232,16 @@ fn clear(dir: &Path, cluster: &Cluster) {
 }
 
 /// A node's configuration.
-#[must_use]
 pub fn node_file(dir: &Path, node: u64) -> PathBuf {
     dir.join(format!("node{node}.toml"))
 }
 
 /// A node's data.
-#[must_use]
 pub fn node_dir(dir: &Path, node: u64) -> PathBuf {
     dir.join(format!("node{node}"))
 }
 
 /// A node's log file.
-#[must_use]
 pub fn log_file(dir: &Path, node: u64) -> PathBuf {
     dir.join(format!("node{node}.log"))
 }
@@ -267,13 +258,11 @@ pub(crate) fn open_log(path: &Path) -> std::io::Result<File> {
 }
 
 /// The path to which a long log is rotated.
-#[must_use]
 pub fn old_log(log: &Path) -> PathBuf {
     log.with_extension("log.1")
 }
 
 /// The last message in a node's log: its error, which may span lines, or else the last line.
-#[must_use]
 pub fn last_line(file: &Path) -> Option<String> {
     const TAIL_BYTES: u64 = 4 << 10;
     let mut file = File::open(file).ok()?;

@@ -20,7 +20,6 @@ const SETTLE_DELAY: Duration = Duration::from_secs(5);
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The oldest peer version whose programs support `level`; `None` if this program does not.
-#[must_use]
 pub fn peer_version_of(level: FeatureLevel) -> Option<PeerVersion> {
     // Each further level gets a row of its own.
     match level {

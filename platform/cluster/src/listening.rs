@@ -21,9 +21,7 @@ pub struct Listening {
 
 impl Listening {
     /// Reserves all addresses of a node.
-    ///
-    /// # Errors
-    /// If an address is in use or does not belong to this host.
+    /// Fails if an address is in use or does not belong to this host.
     pub fn take(config: &Node, resolver: &Resolver) -> Result<Self> {
         let Self { clients, peers, http } = Self::reserve(config, resolver)?;
         let shown = |taken: &[Reserved]| {
@@ -36,9 +34,7 @@ impl Listening {
     }
 
     /// Takes all addresses as [`take`](Self::take) does, and gives them back at once.
-    ///
-    /// # Errors
-    /// As [`take`](Self::take).
+    /// Errors: as [`take`](Self::take).
     pub fn check(config: &Node, resolver: &Resolver) -> Result<()> {
         let _held = Self::reserve(config, resolver)?;
         let services = config.services.profiles().map(|profile| profile.reserve(config, resolver));
@@ -60,9 +56,7 @@ impl Listening {
 
 impl Profile {
     /// Reserves the addresses of each of the service's [ports](Self::ports), in their order.
-    ///
-    /// # Errors
-    /// If an address is in use or does not belong to this host.
+    /// Fails if an address is in use or does not belong to this host.
     pub fn reserve(&self, config: &Node, resolver: &Resolver) -> Result<Vec<Vec<Reserved>>> {
         let addresses = self.addresses(config).map_err(|why| Error::new(Kind::Usage, why))?;
         let reserved = self.ports.iter().zip(addresses).map(|(port, address)| {
@@ -74,9 +68,7 @@ impl Profile {
 }
 
 /// Refuses a node that would listen beyond loopback without TLS, unless it is `insecure`.
-///
-/// # Errors
-/// A message that names the address, and the ways on.
+/// The error is a message that names the address, and the ways on.
 pub fn check_exposure(config: &Node, resolver: &Resolver) -> Result<()> {
     let access = config.plain_access()?;
     let is_exempt = config.services.profiles().any(|own| (own.follows_other_system)(config));
@@ -104,9 +96,7 @@ pub fn check_exposure(config: &Node, resolver: &Resolver) -> Result<()> {
 }
 
 /// Starts listening on the reserved addresses. Must be called within a runtime.
-///
-/// # Errors
-/// Any error from a socket.
+/// Errors: any error from a socket.
 pub fn listen(taken: Vec<Reserved>) -> Result<Vec<TcpListener>> {
     let listen = |taken: Reserved| {
         let address = taken.address();

@@ -47,17 +47,13 @@ pub struct Local {
 impl Local {
     /// Starts the nodes of the cluster in `dir`, or creates one from `options`. Needs a Tokio
     /// runtime.
-    ///
-    /// # Errors
-    /// As [`layout::prepare`] and [`Processes::start`].
+    /// Errors: as [`layout::prepare`] and [`Processes::start`].
     pub fn start(dir: &Path, options: &LocalOptions, program: Program) -> Result<Self> {
         Self::start_with(dir, options, &[], program)
     }
 
     /// As [`start`](Self::start), with settings for the cluster's services.
-    ///
-    /// # Errors
-    /// As [`start`](Self::start).
+    /// Errors: as [`start`](Self::start).
     pub fn start_with(
         dir: &Path,
         options: &LocalOptions,
@@ -98,9 +94,7 @@ impl Local {
 
     /// Writes the founding of the nodes in `dir` into its `cluster.toml`, so that copies of that file
     /// reach no later founding. Nodes of several foundings leave the file as it is.
-    ///
-    /// # Errors
-    /// If the file cannot be replaced.
+    /// Fails if the file cannot be replaced.
     pub fn record_founding(&self, dir: &Path) -> std::io::Result<()> {
         let stored = self.described.nodes.iter().filter_map(|member| {
             let node = Node::read(&layout::node_file(dir, member.id)).ok()?;

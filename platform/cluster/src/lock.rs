@@ -20,9 +20,7 @@ const RESTARTS: &str = "restarts";
 pub struct DirLock(File);
 
 /// Locks the directory and records this process in the lock file.
-///
-/// # Errors
-/// If another process holds the lock, or the directory is not writable.
+/// Fails if another process holds the lock, or the directory is not writable.
 pub fn acquire(dir: &Path, restarts: bool) -> Result<DirLock> {
     let mut lock = try_lock_dir(dir)?;
     lock.write_holder(restarts).map_err(|error| cannot(dir, &error))?;
@@ -74,13 +72,11 @@ pub struct Holder {
 }
 
 /// The `synod up` that runs the cluster in `dir`, if any.
-#[must_use]
 pub fn holder(dir: &Path) -> Option<Holder> {
     holder_of(&dir.join(LOCK_FILE))
 }
 
 /// The process that uses the data of a node of the cluster in `dir`, whoever has started it.
-#[must_use]
 pub fn node_process(dir: &Path, node: u64) -> Option<Pid> {
     holder_of(&node_dir(dir, node).join("lock")).map(|holder| holder.pid)
 }

@@ -17,9 +17,7 @@ const TRIES: u32 = 10_000;
 ///
 /// Ranges are chosen at random. A sequential search would hand out the ports that another process
 /// wants next, and lose them to it while this cluster is briefly down.
-///
-/// # Errors
-/// If there are none.
+/// Fails if there are none.
 pub fn free(count: usize) -> Result<Vec<u16>> {
     let starts = COUNT.saturating_sub(count);
     let ranges = (0..TRIES).filter_map(|_| {

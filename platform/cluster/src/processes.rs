@@ -41,15 +41,12 @@ pub struct Program {
 
 impl Program {
     /// The program of this process.
-    ///
-    /// # Errors
-    /// If its path cannot be determined.
+    /// Fails if its path cannot be determined.
     pub fn this() -> io::Result<Self> {
         std::env::current_exe().map(Self::from)
     }
 
     /// Adds arguments before `node`.
-    #[must_use]
     pub fn with<T: Into<OsString>>(mut self, arguments: impl IntoIterator<Item = T>) -> Self {
         self.arguments.extend(arguments.into_iter().map(T::into));
         self
@@ -78,7 +75,6 @@ pub struct Processes {
 /// A node that ended.
 #[derive(Clone, Debug)]
 pub struct Ended {
-    /// The node's id.
     pub node: u64,
     /// The process id.
     pub pid: u32,
@@ -90,7 +86,6 @@ pub struct Ended {
 
 impl Processes {
     /// Creates an empty set for the cluster in `dir`. With `restart`, killed nodes are restarted.
-    #[must_use]
     pub fn new(dir: &Path, program: Program, restart: bool) -> Self {
         let (exit_sender, exits) = mpsc::channel(16);
         let (dir, running) = (dir.to_owned(), BTreeMap::new());
@@ -98,9 +93,7 @@ impl Processes {
     }
 
     /// Starts a node, which appends to its log file. Needs a Tokio runtime.
-    ///
-    /// # Errors
-    /// If the node's log file cannot be written, or the process cannot be started.
+    /// Fails if the node's log file cannot be written, or the process cannot be started.
     pub fn start(&mut self, node: u64) -> Result<()> {
         self.spawn(node)?;
         self.started += 1;
@@ -147,31 +140,26 @@ impl Processes {
     }
 
     /// The process of a node that runs.
-    #[must_use]
     pub fn pid(&self, node: u64) -> Option<u32> {
         self.running.get(&node).map(Monitor::pid)
     }
 
     /// The processes of all nodes that run.
-    #[must_use]
     pub fn pids(&self) -> BTreeMap<u64, u32> {
         self.running.iter().map(|(node, child)| (*node, child.pid())).collect()
     }
 
     /// The number of running nodes.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.running.len()
     }
 
     /// The number of nodes started, not counting restarts.
-    #[must_use]
     pub fn started(&self) -> usize {
         self.started
     }
 
     /// Whether no node is running.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.running.is_empty()
     }
@@ -272,9 +260,7 @@ impl Ended {
 
 /// Kills this process when `parent` dies. Also checks that it is still
 /// alive. Nodes of [`Processes`] get the pid through `--parent`.
-///
-/// # Errors
-/// If the parent is gone.
+/// Fails if the parent is gone.
 pub fn die_with(parent: i32) -> Result<()> {
     die_with_parent(parent as u32)
         .map_err(|error| Error::new(Kind::System, format!("{error}; nothing was changed")))

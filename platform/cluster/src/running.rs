@@ -22,9 +22,7 @@ use crate::lock::{Holder, node_process};
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Checks that the cluster that `holder` runs in `dir` has everything that is asked for.
-///
-/// # Errors
-/// If the cluster contradicts `options`, or must be restarted for them.
+/// Fails if the cluster contradicts `options`, or must be restarted for them.
 pub fn check(
     dir: &Path,
     holder: Holder,
@@ -62,9 +60,7 @@ pub fn check(
 
 /// Takes the nodes that are down and were removed out of `cluster`, and returns them. A node whose
 /// file has `join = true` stays, because it may be meant to be added again.
-///
-/// # Errors
-/// If the cluster's certificates cannot be read.
+/// Fails if the cluster's certificates cannot be read.
 pub async fn take_removed(dir: &Path, cluster: &mut Cluster) -> Result<Vec<u64>> {
     let options = Options::default();
     let addresses = Vec::from_iter(cluster.nodes.iter().map(|node| node.client.clone()));
@@ -82,9 +78,7 @@ pub async fn take_removed(dir: &Path, cluster: &mut Cluster) -> Result<Vec<u64>>
 
 /// Has the missing nodes started, and waits without a time limit until the cluster is ready.
 /// Returns the pids of those nodes.
-///
-/// # Errors
-/// If a node ends again at once.
+/// Fails if a node ends again at once.
 pub async fn start_missing(dir: &Path, cluster: &Cluster) -> Result<BTreeMap<u64, u32>> {
     let connector = cluster.own_connector()?;
     let options = Options::default();
@@ -173,9 +167,7 @@ impl Local {
     }
 
     /// Starts a node that was [requested](Self::start_requested). Returns its pid.
-    ///
-    /// # Errors
-    /// If the process cannot be started.
+    /// Fails if the process cannot be started.
     pub fn start_again(&mut self, dir: &Path, node: u64) -> Result<u32> {
         // The request goes first, so that a start that fails is not repeated.
         let file = request_file(dir, node);

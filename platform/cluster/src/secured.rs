@@ -29,7 +29,6 @@ pub enum Mark {
 
 impl Mark {
     /// The mark in `dir`. One that exists and cannot be read counts as [`Secured`](Self::Secured).
-    #[must_use]
     pub fn of(dir: &Path) -> Self {
         let path = dir.join(FILE);
         match fs::read_to_string(&path) {
@@ -41,9 +40,7 @@ impl Mark {
     }
 
     /// Puts this mark into `dir`.
-    ///
-    /// # Errors
-    /// Any error of the file system.
+    /// Errors: any error of the file system.
     pub fn write(self, dir: &Path) -> io::Result<()> {
         let path = dir.join(FILE);
         match self {
@@ -56,9 +53,7 @@ impl Mark {
 }
 
 /// Refuses settings that would serve a secured directory without TLS.
-///
-/// # Errors
-/// A message that names the setting.
+/// The error is a message that names the setting.
 pub fn check(node: &Node) -> Result<()> {
     let fault = match &node.tls {
         Some(tls) if tls.accept_plain => "has `accept_plain`",

@@ -106,9 +106,7 @@ pub trait Wired: Scripted {
     fn patience(config: &Self::Config) -> Duration;
 
     /// Checks the settings against each other.
-    ///
-    /// # Errors
-    /// [`ConfigError`], naming the setting.
+    /// Fails with [`ConfigError`], naming the setting.
     fn check(config: &Self::Config) -> Result<(), ConfigError>;
 
     /// The node's part in its group.
@@ -120,56 +118,46 @@ pub trait Wired: Scripted {
 
 impl EngineName {
     /// Whether the engine lacks this setting.
-    #[must_use]
     pub fn lacks(self, setting: &str) -> bool {
         with_engine!(self, Log => Log::LACKS.contains(&setting))
     }
 
     /// The names of the engine's safety rules.
-    #[must_use]
     pub fn rules(self) -> &'static [&'static str] {
         with_engine!(self, Log => Log::RULES)
     }
 
     /// The description of each safety rule.
-    #[must_use]
     pub fn meanings(self) -> &'static [&'static str] {
         with_engine!(self, Log => Log::MEANINGS)
     }
 
     /// The engine's own coverage points, which a thousand simulations must reach.
-    #[must_use]
     pub fn points(self) -> &'static [&'static str] {
         with_engine!(self, Log => Log::POINTS)
     }
 
     /// The engine's name, as users write it.
-    #[must_use]
     pub fn name(self) -> &'static str {
         with_engine!(self, Log => Log::NAME)
     }
 
     /// The engine of this name.
-    #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::value_variants().iter().copied().find(|engine| engine.name() == name)
     }
 
     /// The name stored in directories and sent in handshakes. Raft has none, for compatibility with
     /// releases before engines had names.
-    #[must_use]
     pub fn written(self) -> Option<&'static str> {
         Some(self.name()).filter(|_| !self.is_default())
     }
 
     /// The engine for a name that [`EngineName::written`] returned.
-    #[must_use]
     pub fn read(name: Option<&str>) -> Option<Self> {
         name.map_or(Some(Self::default()), Self::named)
     }
 
-    /// Whether this is the default engine.
-    #[must_use]
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }

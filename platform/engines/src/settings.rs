@@ -96,7 +96,6 @@ impl LogSettings {
     }
 
     /// Whether all settings are unset.
-    #[must_use]
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }

@@ -24,15 +24,12 @@ pub use recovery::{Choice, LogEnd, Recovery};
 
 /// Creates the log of a node with this part in its group, for
 /// [`AnySeed::on_log`](synod_runtime::AnySeed::on_log).
-#[must_use]
 pub fn create_log(engine: EngineName, part: Part, settings: &LogSettings) -> SoundLog {
     with_engine!(engine, Log => SoundLog::new::<Log>(Log::config(part, settings, Sound)))
 }
 
 /// Creates the directory of one of the `founders`, whose groups start with restored states.
-///
-/// # Errors
-/// As [`restore`].
+/// Errors: as [`restore`].
 pub fn restore_founder(
     engine: EngineName,
     config: &NodeConfig,

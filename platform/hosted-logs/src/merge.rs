@@ -81,7 +81,6 @@ pub struct Merged {
 
 impl Merged {
     /// Whether the history holds every acknowledged write.
-    #[must_use]
     pub fn is_complete(&self) -> bool {
         self.lost.is_empty() && self.uncertain.is_empty()
     }
@@ -89,9 +88,7 @@ impl Merged {
 
 impl<'a> Merge<'a> {
     /// Plans to make `founder` the only member of a new cluster. The `others` are only read.
-    ///
-    /// # Errors
-    /// If the survivors do not belong together, or one is unusable. Nothing was changed.
+    /// Fails if the survivors do not belong together, or one is unusable. Nothing was changed.
     pub fn plan(
         founder: &'a Survivor,
         others: &'a [Survivor],
@@ -138,9 +135,7 @@ impl<'a> Merge<'a> {
 
     /// Rewrites the founder's directory. Returns its new identity, and the directory that keeps its
     /// old files.
-    ///
-    /// # Errors
-    /// As [`Survivor::refound`].
+    /// Errors: as [`Survivor::refound`].
     pub fn execute(&self) -> Result<(Identity, PathBuf), ForceError> {
         self.founder.refound_merged(&self.logs, &self.snapshots)
     }

@@ -37,7 +37,6 @@ pub struct Choice {
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct LogEnd {
-    /// The node.
     pub node: NodeId,
     /// The last term, ballot or epoch.
     pub epoch: Epoch,
@@ -54,18 +53,14 @@ impl LogEnd {
 
 impl<'a> Recovery<'a> {
     /// Plans to make `founder` the only member of a new cluster. The `others` are only read.
-    ///
-    /// # Errors
-    /// If the survivors do not belong together, or one is unusable. Nothing was changed.
+    /// Fails if the survivors do not belong together, or one is unusable. Nothing was changed.
     pub fn plan(founder: &'a Survivor, others: &'a [Survivor]) -> Result<Self, ForceError> {
         Self::plan_up_to(founder, others, Index::ZERO)
     }
 
     /// Like [`plan`](Self::plan), for a state on disk that holds the entries up to `applied`. The log may
     /// lack some of them, so it is cut there, and each new member gets the whole state.
-    ///
-    /// # Errors
-    /// As [`plan`](Self::plan).
+    /// Errors: as [`plan`](Self::plan).
     pub fn plan_up_to(
         founder: &'a Survivor,
         others: &'a [Survivor],
@@ -109,9 +104,7 @@ impl<'a> Recovery<'a> {
     }
 
     /// Rewrites the founder's directory. Returns its new identity.
-    ///
-    /// # Errors
-    /// As [`Survivor::refound`].
+    /// Errors: as [`Survivor::refound`].
     pub fn execute(&self) -> Result<Identity, ForceError> {
         self.founder.refound(&self.logs)
     }

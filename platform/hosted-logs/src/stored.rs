@@ -25,9 +25,7 @@ pub struct StoredLog {
 
 impl StoredLog {
     /// Reads the groups that run on `engine`, have members, and are not switched off.
-    ///
-    /// # Errors
-    /// A message for the operator, if the log is unreadable or damaged.
+    /// The error is a message for the operator, if the log is unreadable or damaged.
     pub fn read_all(lock: &Lock, engine: EngineName) -> Result<BTreeMap<GroupId, Self>, String> {
         let kinds = lock.groups().map_err(|error| error.to_string())?;
         let mut groups = stored_records(lock).map_err(|error| error.to_string())?;
@@ -59,9 +57,7 @@ impl StoredLog {
     }
 
     /// The state in the snapshot, configured like `empty`. `None` if there is no snapshot.
-    ///
-    /// # Errors
-    /// A message for the operator, if the snapshot is unreadable or damaged.
+    /// The error is a message for the operator, if the snapshot is unreadable or damaged.
     pub fn restore<S: HostedState>(&self, empty: &S) -> Result<Option<S>, String> {
         let Some(snapshot) = self.history.snapshot else { return Ok(None) };
         let path = &self.snapshot_file;
@@ -79,9 +75,7 @@ impl StoredLog {
     }
 
     /// Computes the state after the last entry.
-    ///
-    /// # Errors
-    /// A message for the operator, if the snapshot is unreadable or damaged.
+    /// The error is a message for the operator, if the snapshot is unreadable or damaged.
     pub fn replay<S: HostedState + Default>(&self) -> Result<Frozen, String> {
         let mut state = S::default();
         if let Some(restored) = self.restore(&state)? {

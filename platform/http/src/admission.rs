@@ -76,9 +76,7 @@ impl ConnectionAuth {
 impl RequestContext {
     /// Identifies the caller by the header `Authorization`, else by a login session, else by the
     /// connection's certificate. In a request that a node has forwarded, it is that node's client.
-    ///
-    /// # Errors
-    /// If the node requires a credential and gets no valid one.
+    /// Fails if the node requires a credential and gets no valid one.
     pub async fn identify(&self, headers: &HeaderMap) -> Result<Caller, Unidentified> {
         let caller = match self.session_user(headers) {
             Some(caller) => caller,
@@ -104,7 +102,6 @@ impl RequestContext {
     }
 
     /// The caller, if the request is identified by a login session.
-    #[must_use]
     pub fn session_user(&self, headers: &HeaderMap) -> Option<Caller> {
         if headers.contains_key(AUTHORIZATION) {
             return None;
@@ -113,9 +110,7 @@ impl RequestContext {
     }
 
     /// The token for [links](link) to this node.
-    ///
-    /// # Errors
-    /// Unless the kernel names the caller as an owner of the node, and the connection has no TLS.
+    /// Errors: unless the kernel names the caller as an owner of the node, and the connection has no TLS.
     pub fn link_token(&self, headers: &HeaderMap) -> Result<String, Unidentified> {
         // A token gives an owner's rights, so neither `insecure` nor a login may lead to one.
         let origin = self.auth.origin.of_request(headers);
@@ -128,9 +123,7 @@ impl RequestContext {
     }
 
     /// Starts a browser's login session, and returns the value of `Set-Cookie`.
-    ///
-    /// # Errors
-    /// If the credential is wrong, or the connection has no TLS.
+    /// Fails if the credential is wrong, or the connection has no TLS.
     pub async fn log_in(&self, credential: &Credential) -> Result<HeaderValue, Unidentified> {
         let origin = &self.auth.origin;
         if !origin.is_secure {
@@ -145,7 +138,6 @@ impl RequestContext {
     }
 
     /// Ends the request's login session, and returns the value of `Set-Cookie`.
-    #[must_use]
     pub fn log_out(&self, headers: &HeaderMap) -> HeaderValue {
         self.server.common.sessions.end(headers)
     }

@@ -99,9 +99,7 @@ impl Sources {
     }
 
     /// Starts a backup, and returns its bytes. The backup holds one of the `slots` until it ends.
-    ///
-    /// # Errors
-    /// The HTTP status and the reason why no backup can be taken now.
+    /// Errors: the HTTP status and the reason why no backup can be taken now.
     pub async fn stream(
         &self,
         server: &HttpServer,
@@ -111,9 +109,7 @@ impl Sources {
     }
 
     /// Like [`stream`](Self::stream), and shows each state of the backup to `inspect`.
-    ///
-    /// # Errors
-    /// As [`stream`](Self::stream).
+    /// Errors: as [`stream`](Self::stream).
     pub async fn stream_with(
         &self,
         server: &HttpServer,

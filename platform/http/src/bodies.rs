@@ -115,7 +115,6 @@ pub(crate) struct Counted;
 
 impl BufferCharge {
     /// Makes an HTTP response of `data`, for which this charge was reserved.
-    #[must_use]
     pub fn respond(mut self, data: Bytes) -> Response {
         self.set(data.len());
         (axum::Extension(Counted), self.attach(data)).into_response()

@@ -64,7 +64,6 @@ enum Kind {
 
 /// Memory that counts towards an account until this is dropped.
 #[derive(Debug)]
-#[must_use]
 pub struct BufferCharge {
     buffers: Buffers,
     kind: Kind,
@@ -86,7 +85,6 @@ impl Connection {
 
 impl Buffers {
     /// An account outside any node, for the tests of a protocol.
-    #[must_use]
     pub fn alone(limit_bytes: usize) -> Self {
         let pool = BufferPool::with_limit(Budget::default(), limit_bytes);
         pool.connect(OPERATORS, [127, 0, 0, 1].into())
@@ -102,7 +100,6 @@ impl Buffers {
     }
 
     /// The limit of all services together.
-    #[must_use]
     pub fn limit_bytes(&self) -> usize {
         self.0.pool.limit_bytes
     }
@@ -115,7 +112,6 @@ impl Buffers {
     /// Like [`charge`](Self::charge), for work that cannot wait but can be refused. `None` if the
     /// connection would hold more than three quarters of the limit or is evicted, and for a large
     /// amount in a [congested](Self::is_congested) service.
-    #[must_use]
     pub fn try_charge(&self, bytes: usize) -> Option<BufferCharge> {
         let fits = self.0.usage.bytes.of(Kind::Unreserved) + bytes <= self.limit_bytes() / 4 * 3
             && (bytes <= SMALL_BYTES || !self.is_congested());
@@ -130,7 +126,6 @@ impl Buffers {
     }
 
     /// Like [`reserve`](Self::reserve), but `None` instead of waiting.
-    #[must_use]
     pub fn try_reserve(&self, bytes: usize) -> Option<BufferCharge> {
         self.try_take(Kind::Output, bytes)
     }
@@ -142,7 +137,6 @@ impl Buffers {
     }
 
     /// Like [`reserve_input`](Self::reserve_input), but `None` instead of waiting.
-    #[must_use]
     pub fn try_reserve_input(&self, bytes: usize) -> Option<BufferCharge> {
         self.try_take(Kind::Input, bytes)
     }
@@ -223,7 +217,6 @@ impl Buffers {
     }
 
     /// Whether memory that was not reserved has filled the service's share. Postpone what can wait.
-    #[must_use]
     pub fn is_congested(&self) -> bool {
         self.0.pool.is_congested(&self.0.share)
     }
@@ -234,20 +227,17 @@ impl Buffers {
     }
 
     /// Notes that the client waits for the node, and so is not stalled, until the result is dropped.
-    #[must_use]
     pub fn working(&self) -> Arc<()> {
         self.0.usage.working.clone()
     }
 
     /// Counts `data` until its last reference is dropped, for example by the transport.
-    #[must_use]
     pub fn hold(&self, data: Bytes) -> Bytes {
         // The data exists already. Evicting its connection for one piece would make it unreadable.
         self.charge(PIECE_BYTES + data.len().min(self.limit_bytes() / 2)).attach(data)
     }
 
     /// Whether the connection must be closed. Produce nothing more for it.
-    #[must_use]
     pub fn is_evicted(&self) -> bool {
         self.0.usage.connection.is_evicted.load(Relaxed)
     }
@@ -303,7 +293,6 @@ impl BufferCharge {
     }
 
     /// Keeps the charge until the last reference to the returned `data` is dropped.
-    #[must_use]
     pub fn attach(self, data: Bytes) -> Bytes {
         Bytes::from_owner(Charged { data, _charge: self })
     }

@@ -102,7 +102,6 @@ impl Caller {
     }
 
     /// The service for which the caller works, if it is a storage node or the like.
-    #[must_use]
     pub fn worker_service(&self) -> Option<&str> {
         let Identity::Worker(name) = &self.identity else { return None };
         synod_tls::worker_service(name)
@@ -183,9 +182,7 @@ impl Caller {
 
     /// Identifies a client of this caller, which must be a node without a list of users. The
     /// arguments are those of [`Security::identify`].
-    ///
-    /// # Errors
-    /// If this caller is not a node, or this node would refuse the client.
+    /// Fails if this caller is not a node, or this node would refuse the client.
     pub async fn identify_client(
         &self,
         origin: &Origin,
@@ -198,7 +195,6 @@ impl Caller {
     }
 
     /// The user's name; `None` for an anonymous caller.
-    #[must_use]
     pub fn name(&self) -> Option<&str> {
         match &self.identity {
             Identity::Anonymous(_)
@@ -212,19 +208,16 @@ impl Caller {
     }
 
     /// The caller's IP address.
-    #[must_use]
     pub fn address(&self) -> IpAddr {
         self.address
     }
 
     /// Whether the caller uses TLS.
-    #[must_use]
     pub fn is_secure(&self) -> bool {
         self.is_secure
     }
 
     /// Whether the caller may make the requests that are reserved for nodes.
-    #[must_use]
     pub fn is_trusted_as_node(&self) -> bool {
         match &self.identity {
             Identity::Anonymous(anonymous) => anonymous.is_trusted_as_node(&self.security),
@@ -234,7 +227,6 @@ impl Caller {
 
     /// Whether the caller's requests need permission checks. Root by certificate, nodes, and
     /// anonymous callers from whom nothing is guarded need none.
-    #[must_use]
     pub fn is_restricted(&self) -> bool {
         match self.identity {
             Identity::Anonymous(ref anonymous) => anonymous.is_restricted(&self.security),
@@ -246,19 +238,16 @@ impl Caller {
     }
 
     /// Whether the caller has no login, and is neither the node's own user nor a member.
-    #[must_use]
     pub fn is_stranger(&self) -> bool {
         matches!(self.identity, Identity::Anonymous(Anonymous { relation: Relation::Stranger, .. }))
     }
 
     /// Whether the caller has logged in with a password.
-    #[must_use]
     pub fn is_by_password(&self) -> bool {
         matches!(self.identity, Identity::User(User { proof: Proof::Password(_), .. }))
     }
 
     /// Whether the caller's credential is still valid.
-    #[must_use]
     pub fn is_valid(&self) -> bool {
         !matches!(
             self.identity,
@@ -269,7 +258,6 @@ impl Caller {
 
     /// The caller's permissions. Those of an anonymous caller do not show the services that it has
     /// lost to a login. It never reaches their routes.
-    #[must_use]
     pub fn permissions(&self) -> Vec<Permission> {
         match &self.identity {
             Identity::Unchecked { is_valid: false, .. }
@@ -289,7 +277,6 @@ impl Caller {
 
     /// Whether the etcd API has let the caller write keys that [`permissions`](Self::permissions)
     /// does not cover.
-    #[must_use]
     pub fn writes_key_ranges(&self) -> bool {
         let Identity::User(User { standing: Some(standing), .. }) = &self.identity else {
             return false;
@@ -360,7 +347,6 @@ impl Caller {
     }
 
     /// Whether the caller has a right.
-    #[must_use]
     pub fn has(&self, need: Need<'_>) -> bool {
         match &self.identity {
             Identity::Anonymous(anonymous) => anonymous.obstacle(&self.security, need).is_none(),
@@ -375,9 +361,7 @@ impl Caller {
     }
 
     /// Checks that the caller has a right.
-    ///
-    /// # Errors
-    /// [`Denial`], which leaves a line in the audit log.
+    /// Fails with [`Denial`], which leaves a line in the audit log.
     pub fn may(&self, need: Need<'_>) -> Result<(), Denial> {
         if self.has(need) {
             if let Some(grants) = &self.grants {
@@ -399,14 +383,12 @@ impl Caller {
     }
 
     /// Denies a request for another reason, and leaves a line in the audit log.
-    #[must_use]
     pub fn deny(&self, why: String) -> Denial {
         self.security.audit(self.name().unwrap_or_default(), self.address, &why);
         Denial(why)
     }
 
     /// The permutation that hides this user's numbers from others. Root and nodes have none.
-    #[must_use]
     pub fn id_permutation(&self) -> Option<IdPermutation> {
         let Identity::User(user) = &self.identity else { return None };
         Some(IdPermutation {
@@ -441,13 +423,11 @@ const ROUNDS: u8 = 10;
 
 impl IdPermutation {
     /// Maps an internal number to the one that the user sees.
-    #[must_use]
     pub fn hide(&self, number: u64) -> u64 {
         self.permute(number, 0..ROUNDS)
     }
 
     /// Maps a user's number back to the internal one.
-    #[must_use]
     pub fn reveal(&self, number: u64) -> u64 {
         self.permute(number, (0..ROUNDS).rev())
     }

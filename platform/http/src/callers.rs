@@ -30,11 +30,9 @@ pub enum Login {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Client {
-    /// The protocol's name.
     pub protocol: String,
     /// The address of the client's host.
     pub address: IpAddr,
-    /// The client's login.
     pub login: Login,
     /// Whether the client uses TLS.
     pub is_secure: bool,

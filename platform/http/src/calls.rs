@@ -64,7 +64,6 @@ where
     S::Answer: Serialize + Send,
 {
     /// Requests to the group behind `handle`.
-    #[must_use]
     pub fn new(handle: Handle<S, Oneshot<S>>) -> Self {
         Self { handle, queue: Arc::default() }
     }
@@ -97,9 +96,7 @@ where
     ///
     /// `present` rewrites the response, at the node that proposed the command. The header
     /// `synod-waited-ms` gives the delay before the command that was answered.
-    ///
-    /// # Errors
-    /// A finished response: the leader's, or a refusal.
+    /// Errors: a finished response: the leader's, or a refusal.
     pub async fn answer_when<F: Future<Output = S::Response>>(
         &self,
         request: &JsonRequest,
@@ -183,9 +180,7 @@ where
     }
 
     /// Answers one request as the routes of `steps` do.
-    ///
-    /// # Errors
-    /// A finished response: the leader's, or a refusal.
+    /// Errors: a finished response: the leader's, or a refusal.
     pub async fn answer<T: Serialize, F: Future<Output = Outcome<T>>>(
         &self,
         request: &JsonRequest,
@@ -247,7 +242,6 @@ impl<T: Send + Sync> FromRequest<T> for JsonRequest {
 
 impl JsonRequest {
     /// The body as the client sent it.
-    #[must_use]
     pub fn body(&self) -> &[u8] {
         &self.body
     }

@@ -149,7 +149,6 @@ pub(crate) struct Common {
 
 impl HttpServer {
     /// Creates the server of a node, with `first` as its first service and the metrics of `registry`.
-    #[must_use]
     pub fn new(
         (cluster, node): (ClusterId, NodeId),
         limits: HttpLimits,
@@ -204,7 +203,6 @@ impl HttpServer {
     }
 
     /// Adds a service. Its name must be new.
-    #[must_use]
     pub fn with(mut self, service: Hosted) -> Self {
         if let Some(gate) = service.service.gate() {
             self.common.security.gate.get_or_init(|| gate);
@@ -215,25 +213,21 @@ impl HttpServer {
     }
 
     /// Adds routes for operators, such as that of [backups](crate::backup). They have no timeout.
-    #[must_use]
     pub fn operated(self, routes: Router) -> Self {
         Self { operated: self.operated.merge(routes), ..self }
     }
 
     /// Adds the web console.
-    #[must_use]
     pub fn with_console(self, console: ConsoleRoutes) -> Self {
         Self { console: Arc::new(console), ..self }
     }
 
     /// The ids of the cluster and of this node.
-    #[must_use]
     pub fn ids(&self) -> (ClusterId, NodeId) {
         (self.common.cluster, self.common.node)
     }
 
     /// The HTTP address of each member, where it is known.
-    #[must_use]
     pub fn http_addresses(&self) -> BTreeMap<NodeId, String> {
         let members = pages::list_members(self).into_iter();
         members.filter_map(|member| Some((NodeId(member.node), member.http?))).collect()
@@ -241,15 +235,12 @@ impl HttpServer {
 
     /// Enables TLS and permission checks for all protocols of the node. Call it before any of them
     /// serves.
-    ///
-    /// # Errors
-    /// If the thread that reloads the files cannot be started.
+    /// Fails if the thread that reloads the files cannot be started.
     pub fn secure(&self, tls: Tls) -> io::Result<()> {
         self.common.metrics.register(|registry| self.common.security.begin(tls, registry))
     }
 
     /// The authentication state shared by all protocols of the node.
-    #[must_use]
     pub fn security(&self) -> &Arc<Security> {
         &self.common.security
     }
@@ -265,7 +256,6 @@ impl HttpServer {
     }
 
     /// Sets the addresses of the nodes, for forwarding requests to the leader.
-    #[must_use]
     pub fn located(self, nodes: BTreeMap<NodeId, NodeAddresses>) -> Self {
         Self { nodes: Arc::new(nodes), ..self }
     }

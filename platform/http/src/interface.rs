@@ -34,19 +34,16 @@ impl HttpServer {
     }
 
     /// The node's directory, once it is [attached](Self::attach).
-    #[must_use]
     pub fn dir(&self) -> Option<&Path> {
         self.common.environment.disk().map(|(_, dir)| dir)
     }
 
     /// The cluster's state, as far as this node has applied it.
-    #[must_use]
     pub fn cluster(&self) -> ClusterState {
         self.common.environment.cluster()
     }
 
     /// The services that wait for their data.
-    #[must_use]
     pub fn unrestored(&self) -> BTreeSet<String> {
         self.common.environment.unrestored()
     }
@@ -59,13 +56,11 @@ impl HttpServer {
 
     /// Opens the account of a connection to `service`. Close the connection when it is
     /// [evicted](Buffers::evicted).
-    #[must_use]
     pub fn buffers_of(&self, service: &str, origin: &Origin) -> Buffers {
         self.common.buffers.connect(service, origin.address())
     }
 
     /// Like [`buffers_of`](Self::buffers_of), for a connection that belongs to no service.
-    #[must_use]
     pub fn buffers(&self, origin: &Origin) -> Buffers {
         self.buffers_of(OPERATORS, origin)
     }
@@ -78,19 +73,16 @@ impl HttpServer {
 
     /// The verdict on the service `name`, for its front ends. It is always fit if there is no such
     /// service.
-    #[must_use]
     pub fn health_of(&self, name: &str) -> Health {
         self.services.find(name).map(Hosted::health).unwrap_or_default()
     }
 
     /// The node that runs the services.
-    #[must_use]
     pub fn node_control(&self) -> Option<&NodeControl> {
         self.services.node_control()
     }
 
     /// The comparisons of this node's replica of the service `name`.
-    #[must_use]
     pub fn comparison(&self, name: &str) -> Option<Comparison> {
         self.node_control()?.comparison(name)
     }
@@ -101,7 +93,6 @@ impl HttpServer {
     }
 
     /// The id of the node's founding, as operators see it.
-    #[must_use]
     pub fn founding_name(&self) -> Option<String> {
         Some(self.services.founding()?.id()?.to_string())
     }
@@ -130,7 +121,6 @@ impl HttpServer {
     }
 
     /// The reason why the node is not ready, while it rejoins.
-    #[must_use]
     pub fn unfinished_rejoin(&self) -> Option<String> {
         self.common.rejoin.unfinished()
     }
@@ -158,7 +148,6 @@ impl HttpServer {
 
     /// Makes `synod up` wait until the result is dropped, and shows `work` in the node's health. Probes
     /// do not wait: the work may depend on an upgrade that waits for them.
-    #[must_use]
     pub fn starting(&self, work: &str) -> Arc<str> {
         self.common.front_ends.begin_work(work)
     }

@@ -52,59 +52,50 @@ impl<S: StateMachine> JsonService<S> {
     }
 
     /// Adds a route. `/push` is served as `/NAME/push`.
-    #[must_use]
     pub fn route(self, path: &str, method: MethodRouter) -> Self {
         Self { routes: self.routes.route(path, method), ..self }
     }
 
     /// More routes of the kind that [`Service::streams`] describes.
-    #[must_use]
     pub fn streaming(self, routes: Router) -> Self {
         Self { streams: self.streams.merge(routes), ..self }
     }
 
     /// Sets the permission for this full path and those below it: see [`Service::needs`].
-    #[must_use]
     pub fn needs(mut self, path: &'static str, needs: Needs) -> Self {
         self.needs.push((path, needs));
         self
     }
 
     /// Serves this full path even while the node has a fault.
-    #[must_use]
     pub fn despite_faults(mut self, path: &'static str) -> Self {
         self.despite_faults.push(path);
         self
     }
 
     /// Serves this full path without a login: see [`Service::is_public`].
-    #[must_use]
     pub fn public(mut self, path: &'static str) -> Self {
         self.public.push(path);
         self
     }
 
     /// Admits the service's workers at this full path: see [`Service::is_for_workers`].
-    #[must_use]
     pub fn for_workers(mut self, path: &'static str) -> Self {
         self.for_workers.push(path);
         self
     }
 
     /// Declares that the service runs its callers' programs: see [`Service::runs_programs`].
-    #[must_use]
     pub fn running_programs(self) -> Self {
         Self { runs_programs: true, ..self }
     }
 
     /// Makes this the service that authenticates users.
-    #[must_use]
     pub fn gate(self, gate: Arc<dyn Gate>) -> Self {
         Self { gate: Some(gate), ..self }
     }
 
     /// Sets the function that summarizes the state for `/status`. It must return an object.
-    #[must_use]
     pub fn shows(self, summarize: fn(&S) -> Value) -> Self {
         Self { summarize, ..self }
     }

@@ -12,9 +12,7 @@ const LIST_BYTES: usize = 128;
 const OBJECT_BYTES: usize = 640;
 
 /// Parses a request as a tree, which can take a hundred times the size of its text.
-///
-/// # Errors
-/// If the text is not JSON, or the tree would take more than about 64 MiB.
+/// Fails if the text is not JSON, or the tree would take more than about 64 MiB.
 pub fn parse_json(text: &[u8]) -> Result<Value, Error> {
     if tree_bytes(text) > MAX_TREE_BYTES {
         return Err(Error::custom("the request has too many elements"));

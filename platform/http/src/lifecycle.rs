@@ -19,9 +19,7 @@ use crate::{AnnouncedPort, Page};
 pub trait Lifecycle: Send + Sync + 'static {
     /// Validates the service's configuration without changing anything. `synod node --check` and
     /// the node's start both call it. The directory may not exist yet.
-    ///
-    /// # Errors
-    /// A message for the operator.
+    /// The error is a message for the operator.
     fn check(_setup: &Setup<'_>) -> Result<(), String> {
         Ok(())
     }
@@ -29,9 +27,7 @@ pub trait Lifecycle: Send + Sync + 'static {
     /// Makes the data in the node's directory usable under a new cluster id, after `synod recover`
     /// or `synod repair --cluster`. Must be safe to repeat. A service that stores the id of the
     /// cluster or of the node outside the log must implement it.
-    ///
-    /// # Errors
-    /// A message for the operator.
+    /// The error is a message for the operator.
     fn adopt_identity(_dir: &Path, _cluster: ClusterId, _node: NodeId) -> Result<(), String> {
         Ok(())
     }
@@ -88,9 +84,7 @@ pub trait Lifecycle: Send + Sync + 'static {
 pub struct Setup<'a> {
     /// The node's data directory.
     pub dir: &'a Path,
-    /// The cluster's id.
     pub cluster: ClusterId,
-    /// The node's id.
     pub node: NodeId,
     /// Whether the service is named in the node's file although the node has no HTTP address.
     pub lacks_http: bool,
@@ -98,7 +92,6 @@ pub struct Setup<'a> {
 
 impl<'a> Setup<'a> {
     /// The setup of a node that has an HTTP address.
-    #[must_use]
     pub fn new(dir: &'a Path, cluster: ClusterId, node: NodeId) -> Self {
         Self { dir, cluster, node, lacks_http: false }
     }

@@ -23,7 +23,6 @@ const FORBIDDEN: &AsciiSet = &CONTROLS
 ///
 /// Some clients send raw UTF-8 but read headers as Latin-1, so a redirect that echoed their request
 /// would lead them to another name.
-#[must_use]
 pub fn escape_target(target: &str) -> String {
     utf8_percent_encode(target, FORBIDDEN).to_string()
 }

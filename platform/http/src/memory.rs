@@ -20,7 +20,6 @@ const PROCESS_WARNING_PERCENT: usize = 90;
 
 /// The response to a write beyond the memory quota. Its status is 507, which is final, or 503 if the
 /// write may fit once those in flight are answered.
-#[must_use]
 pub fn refuse_over_quota(exceeded: QuotaExceeded) -> Response {
     let status = match exceeded.is_transient() {
         true => StatusCode::SERVICE_UNAVAILABLE,

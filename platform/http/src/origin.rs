@@ -28,25 +28,21 @@ pub struct Origin {
 
 impl Origin {
     /// The caller's IP address.
-    #[must_use]
     pub fn address(&self) -> IpAddr {
         self.address
     }
 
     /// Whether the connection uses TLS.
-    #[must_use]
     pub fn is_secure(&self) -> bool {
         self.is_secure
     }
 
     /// The name in the caller's certificate, if it has presented one.
-    #[must_use]
     pub fn certificate_name(&self) -> Option<&str> {
         self.name.as_deref()
     }
 
     /// The service for which the caller works, if it is a storage node or the like.
-    #[must_use]
     pub fn worker_service(&self) -> Option<&str> {
         // Another authority may give a user any name.
         let is_recorded = self.provenance.is_some_and(|provenance| provenance.is_recorded);
@@ -54,25 +50,21 @@ impl Origin {
     }
 
     /// The caller's user or machine.
-    #[must_use]
     pub fn source(&self) -> Source {
         self.source
     }
 
     /// The same origin with another source.
-    #[must_use]
     pub fn with_source(self, source: Source) -> Self {
         Self { source, ..self }
     }
 
     /// The origin of one HTTP request on this connection, which a proxy may have sent.
-    #[must_use]
     pub fn of_request(&self, headers: &HeaderMap) -> Self {
         self.clone().with_source(self.source.of_request(|name| headers.contains_key(name)))
     }
 
     /// The origin of a connection that another process has accepted. Its source is unknown.
-    #[must_use]
     pub fn new(address: IpAddr, is_secure: bool, certificate_name: Option<String>) -> Self {
         let name = certificate_name.filter(|_| is_secure);
         let source = Source::Unknown;
@@ -80,7 +72,6 @@ impl Origin {
     }
 
     /// Reads the origin of a stream.
-    #[must_use]
     pub fn of(stream: &Stream) -> Self {
         Self {
             address: address_of(stream.socket()),

@@ -27,7 +27,6 @@ impl Security {
     }
 
     /// The mark that `user` has now. Returns `None` if this node knows no such user.
-    #[must_use]
     pub fn owner_mark(&self, user: &str) -> Option<String> {
         let gate = self.gate()?;
         let rights = gate.rights().borrow().clone()?;
@@ -37,7 +36,6 @@ impl Security {
 
     /// Whether the user with this name and mark was removed, as far as this node knows. Work without
     /// a mark belongs to every user of that name.
-    #[must_use]
     pub fn is_owner_removed(&self, user: &str, mark: Option<&str>) -> bool {
         // A node has no rights until it has caught up with them after its start.
         let knows_users = self.gate().is_some_and(|gate| gate.rights().borrow().is_some());

@@ -80,14 +80,12 @@ pub struct Page {
 
 impl Page {
     /// Creates a page, usually as `Page::new("Jobs", include_str!("page.js"))`.
-    #[must_use]
     pub const fn new(title: &'static str, script: &'static str) -> Self {
         Self { title, script, modules: &[] }
     }
 
     /// Adds modules that the script imports as `./FILE`. The modules of all services share one
     /// folder, so start each file name with the service's name, as in `jobs-logs.js`.
-    #[must_use]
     pub const fn with_modules(self, modules: &'static [(&'static str, &'static str)]) -> Self {
         Self { modules, ..self }
     }

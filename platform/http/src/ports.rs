@@ -18,7 +18,6 @@ pub struct AnnouncedPort {
 
 impl AnnouncedPort {
     /// A port that other nodes must reach.
-    #[must_use]
     pub fn for_nodes(name: &str, address: String) -> Self {
         Self {
             name: name.into(),
@@ -30,19 +29,16 @@ impl AnnouncedPort {
     }
 
     /// A port that only clients use.
-    #[must_use]
     pub fn for_clients(name: &str, address: String) -> Self {
         Self { only_for_clients: true, ..Self::for_nodes(name, address).also_for_clients() }
     }
 
     /// Marks a port that clients must reach too.
-    #[must_use]
     pub fn also_for_clients(self) -> Self {
         Self { has_clients: true, ..self }
     }
 
     /// Marks a port that has the cluster's TLS, so that probes check its certificate.
-    #[must_use]
     pub fn with_tls(self) -> Self {
         Self { has_tls: true, ..self }
     }

@@ -74,20 +74,17 @@ impl Hosted {
     }
 
     /// Sets the lifecycle, through which operator commands reach the service.
-    #[must_use]
     pub fn with_lifecycle(self, lifecycle: impl Lifecycle) -> Self {
         Self { page: lifecycle.page().or(self.page), lifecycle: Arc::new(lifecycle), ..self }
     }
 
     /// Sets the page in the web console, for a service that has no lifecycle of its own.
-    #[must_use]
     pub fn with_page(self, page: Page) -> Self {
         Self { page: Some(page), ..self }
     }
 
     /// Sets the function that lists the service's own open ports. `synod doctor` has the other nodes
     /// connect to them.
-    #[must_use]
     pub fn with_ports(
         self,
         ports: impl Fn() -> Vec<AnnouncedPort> + Send + Sync + 'static,
@@ -118,7 +115,6 @@ impl Hosted {
 
     /// Starts a probe and returns the last known readiness without waiting. A full service counts
     /// as ready.
-    #[must_use]
     pub fn is_ready(&self) -> bool {
         self.ask();
         matches!(self.unready(), None | Some(Unready::Full(_)))

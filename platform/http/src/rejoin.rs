@@ -42,9 +42,7 @@ pub struct Progress {
 /// The answer of a node that waits with damaged files, or for a volume.
 #[derive(Clone, Debug)]
 pub struct DamagedNode {
-    /// The node's cluster.
     pub cluster: ClusterId,
-    /// The node.
     pub node: NodeId,
     /// The reason why it waits.
     pub reason: String,
@@ -88,9 +86,7 @@ impl Rejoin {
 
 /// Answers for a damaged node while this future is polled. Callers are not identified, so `reason`
 /// must name no file.
-///
-/// # Errors
-/// If the thread that reloads the TLS files cannot be started.
+/// Fails if the thread that reloads the TLS files cannot be started.
 pub async fn answer_as_damaged(
     listeners: Vec<TcpListener>,
     ids: (ClusterId, NodeId),
@@ -100,9 +96,7 @@ pub async fn answer_as_damaged(
 }
 
 /// Like [`answer_as_damaged`], for a node that waits for a volume.
-///
-/// # Errors
-/// As [`answer_as_damaged`].
+/// Errors: as [`answer_as_damaged`].
 pub async fn answer_as_waiting(
     listeners: Vec<TcpListener>,
     ids: (ClusterId, NodeId),
@@ -147,7 +141,6 @@ pub async fn find_waiting<'a>(addresses: impl Iterator<Item = &'a str>) -> Vec<D
 
 /// The cluster and the id of the node that has sent these headers, if it is damaged or waits for a
 /// volume. Such a node has a past, but runs no service.
-#[must_use]
 pub fn held_up(headers: &HeaderMap) -> Option<(ClusterId, NodeId)> {
     sender(headers, HEADER).or_else(|| sender(headers, WAITING_HEADER))
 }

@@ -47,13 +47,11 @@ impl RequestContext {
     }
 
     /// The server that received the request.
-    #[must_use]
     pub fn server(&self) -> &HttpServer {
         &self.server
     }
 
     /// The account of the request's connection in the route's service. It lasts beyond an upgrade.
-    #[must_use]
     pub fn buffers(&self) -> &Buffers {
         &self.buffers
     }

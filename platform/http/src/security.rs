@@ -160,19 +160,16 @@ impl Security {
     }
 
     /// The service that knows the users, if the node hosts it.
-    #[must_use]
     pub fn gate(&self) -> Option<&Arc<dyn Gate>> {
         self.gate.get()
     }
 
     /// The policy for plain connections; `None` if the node has no TLS.
-    #[must_use]
     pub fn tls_mode(&self) -> Option<Mode> {
         self.tls.get().map(Tls::mode)
     }
 
     /// Whether the node's TLS is that of a secure cluster, in which users always count.
-    #[must_use]
     pub fn has_node_certificate(&self) -> bool {
         self.tls.get().is_some_and(Tls::is_node)
     }
@@ -219,27 +216,23 @@ impl Security {
     }
 
     /// The node's TLS, if it has any.
-    #[must_use]
     pub fn tls(&self) -> Option<&Tls> {
         self.tls.get()
     }
 
     /// Reads the origin of a stream. In a secure cluster, [`callers`](Self::callers) lists the
     /// connection from its caller's identification until the last clone is dropped.
-    #[must_use]
     pub fn origin(&self, protocol: &'static str, stream: &Stream) -> Origin {
         self.speaking(protocol, Origin::of(stream))
     }
 
     /// The same origin for the requests of another protocol on its connection.
-    #[must_use]
     pub fn speaking(&self, protocol: &'static str, origin: Origin) -> Origin {
         let presence = || Arc::new(Presence::new(&self.callers, protocol));
         Origin { presence: self.has_node_certificate().then(presence), ..origin }
     }
 
     /// The clients since the node's start.
-    #[must_use]
     pub fn callers(&self) -> Vec<(Client, Activity)> {
         self.callers.list()
     }
@@ -251,9 +244,7 @@ impl Security {
     }
 
     /// Accepts a client's stream. Waits for its first bytes, so apply a timeout.
-    ///
-    /// # Errors
-    /// [`Refused`], which is logged.
+    /// Fails with [`Refused`], which is logged.
     pub async fn accept(&self, socket: TcpStream) -> Result<Stream, Refused> {
         let accepted = self.handshake(socket).await;
         self.plain.inc_by(accepted.as_ref().is_ok_and(|stream| !stream.is_secure()).into());
@@ -271,7 +262,6 @@ impl Security {
     }
 
     /// The listeners of the node, which serve each other's clients.
-    #[must_use]
     pub fn ports(&self) -> &Arc<SharedPorts> {
         &self.ports
     }
@@ -294,9 +284,7 @@ impl Security {
 
     /// Identifies the caller. `authorization` is the value of that header, and takes precedence
     /// over a certificate.
-    ///
-    /// # Errors
-    /// [`Unidentified`], which leaves a line in the audit log.
+    /// Fails with [`Unidentified`], which leaves a line in the audit log.
     pub async fn identify(
         self: &Arc<Self>,
         origin: &Origin,
@@ -392,7 +380,6 @@ impl Security {
     /// The caller of a protocol with [its own login](Accounts), while that login is disabled. It
     /// may do everything, including enabling the login, so [admit](Self::admit) it first. A secure
     /// cluster has no such caller.
-    #[must_use]
     pub fn without_login(self: &Arc<Self>, origin: &Origin) -> Option<Caller> {
         let gate = self.gate().filter(|_| !self.has_node_certificate())?;
         Caller::unchecked(self, origin, gate.rights())
@@ -400,7 +387,6 @@ impl Security {
 
     /// The caller whose proof a protocol with [its own login](Accounts) has verified. `None` if the
     /// user or the proof has ended.
-    #[must_use]
     pub fn logged_in(
         self: &Arc<Self>,
         origin: &Origin,

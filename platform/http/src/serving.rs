@@ -30,7 +30,6 @@ pub struct HttpConnections(Http);
 
 impl HttpConnections {
     /// Prepares the routes of `server`.
-    #[must_use]
     pub fn new(server: &HttpServer) -> Self {
         Self(Http::new(server))
     }

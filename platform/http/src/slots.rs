@@ -91,14 +91,12 @@ struct Occupant {
 
 impl ConnectionSlots {
     /// Creates the slots, all free.
-    #[must_use]
     pub fn new(limits: SlotLimits) -> Arc<Self> {
         Arc::new(Self::of(limits))
     }
 
     /// Like [`new`](Self::new), with a reserve. The protocol must refuse long calls in a
     /// [reserved](ConnectionSlot::is_reserved) slot.
-    #[must_use]
     pub fn with_reserve(limits: SlotLimits, reserve: SlotLimits) -> Arc<Self> {
         let reserve = Arc::new(Self { is_reserve: true, ..Self::of(reserve) });
         Arc::new(Self { reserve: Some(reserve), ..Self::of(limits) })
@@ -164,7 +162,6 @@ impl ConnectionSlots {
     }
 
     /// Whether all slots are taken and none can be evicted.
-    #[must_use]
     pub fn are_full(&self) -> bool {
         let before = self.now().saturating_sub(self.limits.min_rest_ms);
         let is_evictable =
@@ -254,14 +251,11 @@ impl ConnectionSlot {
         }
     }
 
-    /// Whether the connection is idle.
-    #[must_use]
     pub fn is_idle(&self) -> bool {
         self.occupant.idle_since.load(Ordering::Relaxed) != BUSY
     }
 
     /// Whether the slot is part of the [reserve](ConnectionSlots::with_reserve).
-    #[must_use]
     pub fn is_reserved(&self) -> bool {
         self.slots.is_reserve
     }

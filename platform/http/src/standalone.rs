@@ -42,9 +42,7 @@ pub struct StandaloneServer {
 
 impl StandaloneServer {
     /// Creates a server, which reloads the files of `tls` when they change.
-    ///
-    /// # Errors
-    /// If the thread that reloads the files cannot be started.
+    /// Fails if the thread that reloads the files cannot be started.
     pub fn new(tls: Option<Tls>) -> io::Result<Self> {
         let (security, mut registry) = (Arc::<Security>::default(), Registry::default());
         if let Some(tls) = tls {
@@ -60,7 +58,6 @@ impl StandaloneServer {
     }
 
     /// The TLS state and the audit log.
-    #[must_use]
     pub fn security(&self) -> &Security {
         &self.security
     }
@@ -97,7 +94,6 @@ impl StandaloneServer {
     }
 
     /// The server's own metrics, in Prometheus's text format.
-    #[must_use]
     pub fn metrics(&self) -> String {
         Format::Plain.encode(&lock(&self.registry)).unwrap_or_default()
     }

@@ -8,20 +8,17 @@ use std::path::{Path, PathBuf};
 use rustix::process::{Resource, getrlimit};
 
 /// The directories of this process's cgroups.
-#[must_use]
 pub fn own_cgroups() -> Vec<PathBuf> {
     let read = |path| fs::read_to_string(path).unwrap_or_default();
     own_groups(&read("/proc/self/cgroup"), &read("/proc/self/mountinfo"))
 }
 
 /// The thousandths of a core that `cgroups` allow on a machine with `cores` cores.
-#[must_use]
 pub fn cpus(cores: u64, cgroups: &[PathBuf]) -> u64 {
     lowest(1_000 * cores, cgroups, cpu_limit)
 }
 
 /// The memory that the machine has and `cgroups` allow. `None` on Windows.
-#[must_use]
 pub fn memory_bytes(cgroups: &[PathBuf]) -> Option<u64> {
     // A container may show its own limit in this file, which only Linux has.
     let machine_bytes = field_bytes("/proc/meminfo", "MemTotal:").or_else(physical_bytes)?;
@@ -43,7 +40,6 @@ fn physical_bytes() -> Option<u64> {
 
 /// The memory that this process may use: the lowest of the machine's, its cgroups' limits, and
 /// `ulimit -d` and `-v`. `usize::MAX` if none is known.
-#[must_use]
 pub fn own_memory_bytes() -> usize {
     let limits = [
         memory_bytes(&own_cgroups()),
@@ -57,7 +53,6 @@ pub fn own_memory_bytes() -> usize {
 }
 
 /// The resident memory of this process, without mapped files, which the kernel can reclaim.
-#[must_use]
 pub fn resident_bytes() -> Option<usize> {
     #[cfg(target_os = "macos")]
     let bytes = footprint_bytes();

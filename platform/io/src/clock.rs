@@ -15,62 +15,52 @@ pub use history::{History, StepFile, stamp_ms};
 const LATEST: Duration = Duration::new(253_402_300_799, 999_999_999);
 
 /// The time since 1970, or zero if the clock is set to an earlier date.
-#[must_use]
 pub fn now() -> Duration {
     since_epoch(SystemTime::now())
 }
 
 /// Seconds since 1970.
-#[must_use]
 pub fn now_s() -> u64 {
     now().as_secs()
 }
 
 /// Milliseconds since 1970.
-#[must_use]
 pub fn now_ms() -> u64 {
     now().as_millis() as u64
 }
 
 /// Milliseconds since 1970, on a clock that does not step after its first use in this process.
-#[must_use]
 pub fn steady_ms() -> u64 {
     static START: LazyLock<(Instant, u64)> = LazyLock::new(|| (Instant::now(), now_ms()));
     START.1 + START.0.elapsed().as_millis() as u64
 }
 
 /// Microseconds since 1970.
-#[must_use]
 pub fn now_us() -> u64 {
     now().as_micros() as u64
 }
 
 /// Nanoseconds since 1970. The value saturates in the year 2554.
-#[must_use]
 pub fn now_ns() -> u64 {
     now().as_nanos().try_into().unwrap_or(u64::MAX)
 }
 
 /// The time from 1970 to `time`, or zero for an earlier date.
-#[must_use]
 pub fn since_epoch(time: SystemTime) -> Duration {
     time.duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 /// Formats a time as `2026-12-18T19:21:42Z`. Times after the year 9999 are shown as its end.
-#[must_use]
 pub fn format(time: Duration) -> String {
     humantime::format_rfc3339_seconds(UNIX_EPOCH + time.min(LATEST)).to_string()
 }
 
 /// Like [`format()`], with microseconds: `2026-12-18T19:21:42.191925Z`.
-#[must_use]
 pub fn format_micros(time: Duration) -> String {
     humantime::format_rfc3339_micros(UNIX_EPOCH + time.min(LATEST)).to_string()
 }
 
 /// Parses a UTC time such as `2026-12-18T19:21:42Z`. The seconds may have a fraction.
-#[must_use]
 pub fn parse(text: &str) -> Option<Duration> {
     humantime::parse_rfc3339(text).ok().map(since_epoch)
 }

@@ -14,11 +14,9 @@ use synod_engine::{Context, Effect, Engine, Input, Random, TaskId, To, Token};
 pub enum Action<E: Engine> {
     /// Make a record durable, before performing any later action.
     Persist(E::Record),
-    /// Send a message.
     Send(To, E::Message),
     /// Start a task, and report its end with [`Input::TaskDone`].
     StartTask(TaskId, E::Task),
-    /// Abort a task.
     AbortTask(TaskId),
     /// Handle an event.
     Emit(E::Event),

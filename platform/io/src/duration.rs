@@ -6,9 +6,7 @@ use std::time::Duration;
 const MAX: Duration = Duration::from_secs(1 << 50);
 
 /// Parses a duration such as `500ms`, `90s`, `1h30m` or `2 days`, in the syntax of `humantime`.
-///
-/// # Errors
-/// A message for the user that shows the expected format.
+/// The error is a message for the user that shows the expected format.
 pub fn parse(text: &str) -> Result<Duration, String> {
     match humantime::parse_duration(text) {
         Ok(duration) if duration <= MAX => Ok(duration),
@@ -20,9 +18,7 @@ pub fn parse(text: &str) -> Result<Duration, String> {
 }
 
 /// Like [`parse`], but refuses zero.
-///
-/// # Errors
-/// A message for the user.
+/// The error is a message for the user.
 pub fn parse_nonzero(text: &str) -> Result<Duration, String> {
     match parse(text)? {
         Duration::ZERO => Err("the duration must be greater than zero".into()),
@@ -31,7 +27,6 @@ pub fn parse_nonzero(text: &str) -> Result<Duration, String> {
 }
 
 /// Formats a duration in whole seconds, as one word that [`parse`] accepts: `5s`, `1h02m03s`.
-#[must_use]
 pub fn format(duration: Duration) -> String {
     let seconds = duration.as_secs();
     let (hours, minutes, seconds) = (seconds / 3_600, seconds / 60 % 60, seconds % 60);
@@ -43,7 +38,6 @@ pub fn format(duration: Duration) -> String {
 }
 
 /// Formats a duration for a sentence, with less precision as it grows: `1.5 s`, `2 h 5 min`.
-#[must_use]
 pub fn format_approximate(duration: Duration) -> String {
     match duration.as_secs() {
         seconds @ 0..10 => format!("{seconds}.{} s", duration.subsec_millis() / 100),

@@ -28,7 +28,6 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// Classifies `error`. Code that finds wrong contents reports [`io::ErrorKind::InvalidData`].
-    #[must_use]
     pub fn of(error: &io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::NotFound => Self::Absent,

@@ -24,9 +24,7 @@ pub fn is_locked(path: &Path) -> bool {
 }
 
 /// Replaces the contents of `path` atomically and durably. Only one writer at a time may do so.
-///
-/// # Errors
-/// Any I/O error. The file is never left partly written.
+/// Errors: any I/O error. The file is never left partly written.
 pub fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut replacement = Replacement::create(path, DEFAULT_MODE)?;
     replacement.write_all(bytes)?;
@@ -34,9 +32,7 @@ pub fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Like [`write_durably`], but does not wait for the disk. A power loss may damage the file.
-///
-/// # Errors
-/// Any I/O error. The file is then unchanged.
+/// Errors: any I/O error. The file is then unchanged.
 pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut replacement = Replacement::create(path, DEFAULT_MODE)?;
     replacement.write_all(bytes)?;
@@ -44,9 +40,7 @@ pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Creates a file for writing. The umask applies to `mode`.
-///
-/// # Errors
-/// If the file exists, or any other I/O error.
+/// Fails if the file exists, or any other I/O error.
 #[cfg_attr(windows, expect(unused_variables))]
 pub fn create_new(path: &Path, mode: u32) -> io::Result<File> {
     let mut options = File::options();
@@ -66,9 +60,7 @@ impl Replacement {
     /// Starts to replace a file that has only one writer at a time. The umask applies to `mode`.
     ///
     /// The temporary file is `path` plus `.new`, so killed processes leave at most one behind.
-    ///
-    /// # Errors
-    /// If the temporary file cannot be created.
+    /// Fails if the temporary file cannot be created.
     pub fn create(path: &Path, mode: u32) -> io::Result<Self> {
         let temporary = path.with_added_extension("new");
         let name = temporary.file_name().ok_or(io::ErrorKind::InvalidFilename)?;
@@ -79,9 +71,7 @@ impl Replacement {
 
     /// Like [`Replacement::create`], with a hidden, random name for the temporary file. Use this
     /// in a user's directory, and where several writers may race.
-    ///
-    /// # Errors
-    /// If the temporary file cannot be created.
+    /// Fails if the temporary file cannot be created.
     pub fn create_unique(path: &Path, mode: u32) -> io::Result<Self> {
         Self::open(tempfile::Builder::new().prefix(".synod-"), path, mode)
     }
@@ -95,7 +85,6 @@ impl Replacement {
     }
 
     /// The temporary file, for seeking, truncating or changing its permissions.
-    #[must_use]
     pub fn file(&self) -> &File {
         self.temporary.as_file()
     }
@@ -106,9 +95,7 @@ impl Replacement {
     }
 
     /// Replaces the target durably. Returns the new file, still open for reading and writing.
-    ///
-    /// # Errors
-    /// Any I/O error. The target has the old contents or, if only the last sync failed, the new ones.
+    /// Errors: any I/O error. The target has the old contents or, if only the last sync failed, the new ones.
     pub fn commit(self) -> io::Result<File> {
         self.file().sync_all()?;
         let file = self.temporary.persist(&self.target)?;
@@ -117,9 +104,7 @@ impl Replacement {
     }
 
     /// Like [`Replacement::commit`], but does not wait for the disk.
-    ///
-    /// # Errors
-    /// If the rename fails. The target is then unchanged.
+    /// Fails if the rename fails. The target is then unchanged.
     pub fn commit_without_sync(self) -> io::Result<File> {
         Ok(self.temporary.persist(&self.target)?)
     }
@@ -136,18 +121,14 @@ impl Write for Replacement {
 }
 
 /// Renames a file within its directory, durably. The caller has already synced its contents.
-///
-/// # Errors
-/// Any I/O error.
+/// Errors: any I/O error.
 pub fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     sync_parent(to)
 }
 
 /// Creates a directory and its missing ancestors, durably.
-///
-/// # Errors
-/// Any I/O error.
+/// Errors: any I/O error.
 pub fn create_dir_durably(path: &Path) -> io::Result<()> {
     let path = std::path::absolute(path)?;
     let missing: Vec<&Path> = path.ancestors().take_while(|level| !level.exists()).collect();
@@ -156,9 +137,7 @@ pub fn create_dir_durably(path: &Path) -> io::Result<()> {
 }
 
 /// Makes the creation, renaming and removal of entries in `dir` durable. Does nothing on Windows.
-///
-/// # Errors
-/// Any I/O error.
+/// Errors: any I/O error.
 pub fn sync_dir(dir: &Path) -> io::Result<()> {
     // Windows does not open a directory as a file.
     if cfg!(windows) { Ok(()) } else { File::open(dir)?.sync_all() }

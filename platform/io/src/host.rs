@@ -7,16 +7,13 @@ use std::process::{Command, Stdio};
 
 /// This machine's host name.
 #[cfg(unix)]
-#[must_use]
 pub fn name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
 /// Shows `url` in `$BROWSER` or in the system's browser, without waiting for it. Other users can
 /// read a program's arguments, so `url` must hold no secret.
-///
-/// # Errors
-/// If there is no display, or the browser cannot be started.
+/// Fails if there is no display, or the browser cannot be started.
 pub fn open_in_browser(url: &str) -> io::Result<()> {
     let variable = |name| env::var_os(name).filter(|value| !value.is_empty());
     let (opener, argument): (OsString, _) = match variable("BROWSER") {

@@ -56,9 +56,7 @@ impl From<RewriteError> for io::Error {
 impl Journal {
     /// Opens or creates the journal at `path`, removes a torn end, and returns the records. New
     /// frames are written with this `kind`. The caller excludes other writers.
-    ///
-    /// # Errors
-    /// The errors of [`read`], which leave the file unchanged, or any other I/O error.
+    /// Errors: the errors of [`read`], which leave the file unchanged, or any other I/O error.
     pub fn open<T: DeserializeOwned>(
         path: &Path,
         kind: u8,
@@ -78,15 +76,12 @@ impl Journal {
     }
 
     /// The size of all complete records.
-    #[must_use]
     pub fn size_bytes(&self) -> u64 {
         self.size_bytes
     }
 
     /// Appends a record, without waiting for the disk.
-    ///
-    /// # Errors
-    /// Any I/O error, such as a full disk. The call may be repeated: it overwrites a partial record.
+    /// Errors: any I/O error, such as a full disk. The call may be repeated: it overwrites a partial record.
     pub fn append<T: Serialize + ?Sized>(&mut self, record: &T) -> io::Result<()> {
         let mut bytes = Vec::new();
         frame::write(self.kind, 0, &mut bytes, |out| encode(record, out));
@@ -96,17 +91,13 @@ impl Journal {
     }
 
     /// Makes the appended records durable.
-    ///
-    /// # Errors
-    /// Any I/O error. The writer must stop, because a second sync may succeed without the data.
+    /// Errors: any I/O error. The writer must stop, because a second sync may succeed without the data.
     pub fn sync(&self) -> io::Result<()> {
         self.file.sync_data()
     }
 
     /// Replaces all records atomically, and durably if the journal is synced.
-    ///
-    /// # Errors
-    /// [`RewriteError`], which says whether the journal can still be used.
+    /// Fails with [`RewriteError`], which says whether the journal can still be used.
     pub fn rewrite<T: Serialize>(&mut self, records: &[T]) -> Result<(), RewriteError> {
         let mut bytes = Vec::new();
         for record in records {
@@ -132,9 +123,7 @@ impl Journal {
 
 /// Reads a journal's records without changing the file, which a writer may have open. A missing
 /// file has no records.
-///
-/// # Errors
-/// [`ErrorKind::InvalidData`] if a complete record is not a `T`, or if a synced journal is damaged
+/// Fails with [`ErrorKind::InvalidData`] if a complete record is not a `T`, or if a synced journal is damaged
 /// before its last record. Otherwise any I/O error.
 pub fn read<T: DeserializeOwned>(path: &Path, durability: Durability) -> io::Result<Vec<T>> {
     scan(path, durability).map(|(records, _)| records)

@@ -21,23 +21,19 @@ static UMASK: LazyLock<u32> = LazyLock::new(|| {
 
 /// The mode of a new copy: its source's, less the umask. The copy has another owner, so it gets no
 /// set-id bits.
-#[must_use]
 pub fn of_new(source: u32) -> u32 {
     source & (0o777 | STICKY) & !*UMASK
 }
 
 /// The mode of an entry of a copied tree that exists already. The group and others get only the
 /// rights that they have both there and at the source.
-#[must_use]
 pub fn of_merged(source: u32, existing: u32) -> u32 {
     source & (existing | 0o700) & 0o777 | (source | existing) & STICKY
 }
 
 /// Gives `file` the owner and group of the file that it replaces, as far as this user may, and then
 /// `mode`. A service can thus still read its file.
-///
-/// # Errors
-/// If the mode cannot be set.
+/// Fails if the mode cannot be set.
 pub fn take_over(file: &File, uid: u32, gid: u32, mode: u32) -> io::Result<()> {
     // Users other than root may choose only among their own groups, and cannot give a file away.
     let has_group = file.metadata()?.gid() == gid || fchown(file, None, Some(gid)).is_ok();
@@ -47,9 +43,7 @@ pub fn take_over(file: &File, uid: u32, gid: u32, mode: u32) -> io::Result<()> {
 }
 
 /// Sets the mode of an open file or folder.
-///
-/// # Errors
-/// If the mode differs, and cannot be changed.
+/// Fails if the mode differs, and cannot be changed.
 pub fn set(file: &File, mode: u32) -> io::Result<()> {
     // Only the owner may set the mode, even to the same value.
     if file.metadata()?.mode() & 0o7777 == mode {

@@ -14,9 +14,7 @@ pub const DIRECT: Option<OFlags> = None;
 
 /// Drops the cached pages of `file` below `end`, or all of them, so that the next read comes from
 /// the disk. The file must be open for reading. No write is lost.
-///
-/// # Errors
-/// If the file system refuses. The next read may then come from the cache.
+/// Fails if the file system refuses. The next read may then come from the cache.
 pub fn evict(file: &File, end: Option<u64>) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     {

@@ -21,9 +21,7 @@ thread_local! {
 
 /// Like [`catch_unwind`], and keeps a server running. Whatever `work` changes must be given up
 /// after a panic, or be behind a lock of [`crate::sync`].
-///
-/// # Errors
-/// The payload of a panic.
+/// Errors: the payload of a panic.
 pub fn tolerate<T>(work: impl FnOnce() -> T + UnwindSafe) -> std::thread::Result<T> {
     let before = IS_TOLERATED.replace(true);
     let result = catch_unwind(work);
@@ -53,13 +51,11 @@ pub(crate) fn report_poison() {
 }
 
 /// Whether this thread is within [`tolerate`].
-#[must_use]
 pub fn is_tolerated() -> bool {
     IS_TOLERATED.get()
 }
 
 /// Keeps an explanation in force on this thread, until it is dropped.
-#[must_use]
 pub struct Explained(Option<Explanation>);
 
 /// Sets the text that goes with a panic on this thread. Do not hold the result across an `await`.
@@ -74,7 +70,6 @@ impl Drop for Explained {
 }
 
 /// Takes the text that goes with a panic on this thread.
-#[must_use]
 pub fn take_explanation() -> Option<String> {
     // A destructor of another thread-local value may panic after this one is gone.
     EXPLANATION.try_with(Cell::take).ok().flatten().map(|explanation| explanation())

@@ -35,18 +35,14 @@ pub use unix::{die_with_parent, is_executable, signal, signal_group};
 
 /// The file of the running program, or [`running_image`] if an upgrade has removed or replaced it.
 /// Call this right before each start: the file may be replaced at any time.
-///
-/// # Errors
-/// If the system does not reveal the program's path.
+/// Fails if the system does not reveal the program's path.
 pub fn own_program() -> io::Result<PathBuf> {
     std::env::current_exe().ok().filter(|file| file.exists()).map_or_else(running_image, Ok)
 }
 
 /// A path with which this process starts its own program again. On Linux the path stays valid
 /// during upgrades, but the new process is named `exe`, and other programs cannot use the path.
-///
-/// # Errors
-/// If the system does not reveal the program's path.
+/// Fails if the system does not reveal the program's path.
 pub fn running_image() -> io::Result<PathBuf> {
     if cfg!(target_os = "linux") { Ok("/proc/self/exe".into()) } else { std::env::current_exe() }
 }
@@ -55,7 +51,6 @@ const EXITED: &str = "exit code ";
 const KILLED: &str = "killed by signal ";
 
 /// Describes how a process ended: `exit code 3` or `killed by signal 9`.
-#[must_use]
 pub fn describe_exit(status: ExitStatus) -> String {
     #[cfg(unix)]
     if let Some(signal) = status.signal() {
@@ -65,7 +60,6 @@ pub fn describe_exit(status: ExitStatus) -> String {
 }
 
 /// Decodes a text of [`describe_exit`] into the exit code that a shell would report.
-#[must_use]
 pub fn parse_exit(description: &str) -> Option<u8> {
     match description.strip_prefix(KILLED) {
         Some(signal) => signal.parse::<u8>().ok()?.checked_add(128),

@@ -13,7 +13,6 @@ pub fn fill(bytes: &mut [u8]) {
 ///
 /// # Panics
 /// See [`fill`].
-#[must_use]
 pub fn u64() -> u64 {
     let mut bytes = [0; 8];
     fill(&mut bytes);

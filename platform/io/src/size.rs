@@ -1,9 +1,7 @@
 //! Sizes as users write and read them. All units are binary: `M`, `MB` and `MiB` mean 2^20 bytes.
 
 /// Parses a size such as `100`, `64K`, `512MiB` or `1.5g` into bytes, rounding up.
-///
-/// # Errors
-/// A message for the user that shows the expected format.
+/// The error is a message for the user that shows the expected format.
 pub fn parse(text: &str) -> Result<u64, String> {
     const INVALID: &str = "expected a size such as 4096, 64K, 512M or 1.5G";
     let text = text.trim().to_ascii_uppercase();
@@ -28,7 +26,6 @@ pub fn parse(text: &str) -> Result<u64, String> {
 }
 
 /// Formats a size with one decimal, rounding down: `512 B`, `1.5 MiB`.
-#[must_use]
 pub fn format(bytes: u64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
     let unit = (bytes.checked_ilog2().unwrap_or(0) / 10).min(4);

@@ -27,18 +27,14 @@ pub use unmapped::is_ambiguous;
 /// The transport protocol of a socket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Transport {
-    /// TCP.
     Tcp,
-    /// UDP.
     Udp,
 }
 
 /// The uid of the process that has opened the socket at `address`, whose other end is `peer`. A TCP
 /// listener has a peer with port 0. Returns `None` if no process holds such a socket any more. The uid
 /// may be [ambiguous](is_ambiguous).
-///
-/// # Errors
-/// If the system does not answer.
+/// Fails if the system does not answer.
 pub fn owner(
     transport: Transport,
     address: SocketAddr,
@@ -53,7 +49,6 @@ pub fn owner(
 }
 
 /// Whether [`owner`] answers for a TCP socket in microseconds.
-#[must_use]
 pub fn is_lookup_cheap() -> bool {
     #[cfg(target_os = "linux")]
     return sock_diag::is_supported(Transport::Tcp).unwrap_or(false);
@@ -62,7 +57,6 @@ pub fn is_lookup_cheap() -> bool {
 }
 
 /// The uid that [`owner`] returns for the sockets of this process.
-#[must_use]
 pub fn own_uid() -> u32 {
     #[cfg(unix)]
     return rustix::process::geteuid().as_raw();

@@ -23,9 +23,7 @@ use crate::panic::{tolerate, tolerate_future};
 type AnyOutput = Box<dyn Any + Send>;
 
 /// A runtime that runs its tasks on the thread that drives it.
-///
-/// # Errors
-/// If the process has run out of descriptors.
+/// Fails if the process has run out of descriptors.
 pub fn runtime() -> io::Result<Runtime> {
     // The idle threads for blocking work take turns. With Tokio's default of 10 s, ten calls a second
     // would keep 100 threads of an earlier burst alive, each with megabytes of the allocator's pages.

@@ -31,9 +31,7 @@ const MAX_WAITING: usize = 1_024;
 const MAX_DESTINATIONS: usize = 65_536;
 
 /// Checks an address at which a member of a group is to listen.
-///
-/// # Errors
-/// If other machines reach the address, and there is neither a key nor the setting `insecure`.
+/// Fails if other machines reach the address, and there is neither a key nor the setting `insecure`.
 pub fn check_listen(key: Option<&KeyFile>, address: SocketAddr) -> Result<(), ErrorMessage> {
     if key.is_some() {
         return Ok(());
@@ -69,7 +67,6 @@ pub struct Guard {
 
 impl Guard {
     /// A guard for `protocol`, such as `"gossip"`. Datagrams of one protocol are not valid in another.
-    #[must_use]
     pub fn new(key: Option<KeyFile>, protocol: &'static str) -> Self {
         let now = Instant::now();
         Self {
@@ -93,13 +90,11 @@ impl Guard {
 
     /// Makes this the guard of a receiver that cannot send. It has no replies, and relies on
     /// [beacons](Self::beacon).
-    #[must_use]
     pub fn silent(self) -> Self {
         Self { is_silent: true, ..self }
     }
 
     /// The bytes that [`seal`](Self::seal) adds: [`OVERHEAD_BYTES`], or 0 without a key.
-    #[must_use]
     pub fn overhead(&self) -> usize {
         if self.keys.is_some() { OVERHEAD_BYTES } else { 0 }
     }
@@ -207,7 +202,6 @@ impl Guard {
 
     /// The last mismatch of keys, for the message of a command that found no peers. Mismatches are
     /// also logged as warnings.
-    #[must_use]
     pub fn mismatch(&self) -> Option<Mismatch> {
         self.mismatches.last
     }

@@ -57,9 +57,7 @@ static LOG: OnceLock<BackgroundWriter> = OnceLock::new();
 static IS_MOVED: AtomicBool = AtomicBool::new(false);
 
 /// Starts logging events and panics to standard error. SYNOD_LOG overrides `level`.
-///
-/// # Errors
-/// If the writer thread cannot be started.
+/// Fails if the writer thread cannot be started.
 ///
 /// # Panics
 /// If a global [`tracing`] subscriber is already set.
@@ -68,9 +66,7 @@ pub fn start(format: Format, level: &str) -> io::Result<()> {
 }
 
 /// Like [`start`], and writes every line to all of `outputs`.
-///
-/// # Errors
-/// If a file cannot be opened, or the writer thread cannot be started.
+/// Fails if a file cannot be opened, or the writer thread cannot be started.
 ///
 /// # Panics
 /// If a global [`tracing`] subscriber is already set.
@@ -109,7 +105,6 @@ pub fn put(line: &str) -> bool {
 }
 
 /// The number of lost log lines.
-#[must_use]
 pub fn lost() -> Counter {
     LOG.get().map(|log| log.lost().clone()).unwrap_or_default()
 }
@@ -126,7 +121,6 @@ fn flush() {
 
 /// Handles SIGHUP. Returns `true` if standard error is a terminal, which has then been closed.
 /// Otherwise reopens the log file. The configuration is not reloaded.
-#[must_use]
 pub fn hang_up() -> bool {
     if io::stderr().is_terminal() {
         return true;

@@ -80,9 +80,7 @@ impl Lines {
 impl BackgroundWriter {
     /// Starts the thread, which passes the lines to `write`. `name` names the thread and appears in
     /// warnings.
-    ///
-    /// # Errors
-    /// If the thread cannot be started.
+    /// Fails if the thread cannot be started.
     pub fn start(
         name: &'static str,
         write: impl FnMut(&[u8]) -> io::Result<usize> + Send + 'static,
@@ -108,7 +106,6 @@ impl BackgroundWriter {
     }
 
     /// The number of lost lines.
-    #[must_use]
     pub fn lost(&self) -> &Counter {
         &self.lost
     }

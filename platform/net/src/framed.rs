@@ -57,9 +57,7 @@ impl<S> Framed<S> {
 
 impl<S: AsyncRead + Unpin> Framed<S> {
     /// Receives the next message. Cancel safe.
-    ///
-    /// # Errors
-    /// [`ErrorKind::UnexpectedEof`] if the peer closed the connection, [`ErrorKind::InvalidData`]
+    /// Fails with [`ErrorKind::UnexpectedEof`] if the peer closed the connection, [`ErrorKind::InvalidData`]
     /// with the parser's error, or an error of the stream.
     pub async fn receive<T, E: Into<Box<dyn Error + Send + Sync>>>(
         &mut self,
@@ -75,9 +73,7 @@ impl<S: AsyncRead + Unpin> Framed<S> {
 
     /// Appends between 1 and `max_bytes` unframed bytes to `out`, for bulk data that follows a
     /// message. Apart from bytes that are already buffered, nothing is copied. Cancel safe.
-    ///
-    /// # Errors
-    /// [`ErrorKind::UnexpectedEof`] if the peer closed the connection or `max_bytes` is 0, or an
+    /// Fails with [`ErrorKind::UnexpectedEof`] if the peer closed the connection or `max_bytes` is 0, or an
     /// error of the stream.
     pub async fn receive_raw(&mut self, out: &mut Vec<u8>, max_bytes: usize) -> io::Result<()> {
         let buffered = self.buffer.len().min(max_bytes);
@@ -108,9 +104,7 @@ impl<S: AsyncRead + Unpin> Framed<S> {
 
 impl<S: AsyncWrite + Unpin> Framed<S> {
     /// Writes encoded messages, and flushes them as a TLS stream requires. Not cancel safe.
-    ///
-    /// # Errors
-    /// An error of the stream.
+    /// Errors: an error of the stream.
     pub async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.stream.write_all(bytes).await?;
         self.stream.flush().await
@@ -127,9 +121,7 @@ impl<S: AsyncRead + AsyncWrite> Framed<S> {
 
 impl<S: Read> Framed<S> {
     /// Like [`receive`](Self::receive), for a blocking stream.
-    ///
-    /// # Errors
-    /// As for [`receive`](Self::receive). After a read timeout, the call may be repeated.
+    /// Errors: as for [`receive`](Self::receive). After a read timeout, the call may be repeated.
     pub fn receive_blocking<T, E: Into<Box<dyn Error + Send + Sync>>>(
         &mut self,
         mut parse: impl FnMut(&mut BytesMut) -> Result<Option<T>, E>,

@@ -33,4 +33,4 @@ pub use accept::{accept, accept_limited, serve};
 pub use error::{Error, Outcome};
 pub use failover::{Failover, Retry};
 pub use framed::Framed;
-pub use shared_ports::{Arrival, PortProtocol, Port, SharedPorts};
+pub use shared_ports::{Arrival, Port, PortProtocol, SharedPorts};

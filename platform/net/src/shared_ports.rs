@@ -31,7 +31,6 @@ const NO_HTTP: &[u8] = b"HTTP/1.1 421 Misdirected Request\r\nconnection: close\r
 pub enum Port {
     /// The native protocol of the key-value store.
     Client,
-    /// HTTP.
     Http,
     /// The protocol between nodes. Never served at another port.
     Peer,
@@ -71,7 +70,6 @@ pub enum Arrival {
 
 impl Arrival {
     /// Converts the result of [`synod_tls::accept`]. Returns `None` if the connection has ended.
-    #[must_use]
     pub fn of(accepted: Result<Stream, Refused>) -> Option<Self> {
         match accepted {
             Ok(stream) => Some(Self::Accepted(stream)),
@@ -144,7 +142,6 @@ impl SharedPorts {
     }
 
     /// Whether a connection that arrived at `ip` may be served the protocol of `port`.
-    #[must_use]
     pub fn serves(&self, port: Port, ip: IpAddr) -> bool {
         self.listener(port, Some(ip.to_canonical())).is_some()
     }

@@ -26,19 +26,16 @@ const PEEK: WaitIdOptions =
     WaitIdOptions::EXITED.union(WaitIdOptions::NOHANG).union(WaitIdOptions::NOWAIT);
 
 /// The children of this process, also those that have exited and are not reaped.
-#[must_use]
 pub fn children() -> Vec<Pid> {
     listed_children(getpid().as_raw_pid()).filter_map(Pid::from_raw).collect()
 }
 
 /// Whether this process has a child that is not reaped.
-#[must_use]
 pub fn has_children() -> bool {
     waitid(WaitId::All, PEEK).is_ok()
 }
 
 /// Whether a child has exited. It is not reaped, so its id stays reserved.
-#[must_use]
 pub fn has_exited(child: Pid) -> bool {
     matches!(waitid(WaitId::Pid(child), PEEK), Ok(Some(_)))
 }
@@ -118,7 +115,6 @@ pub struct KillOnDrop(Option<i32>);
 
 impl KillOnDrop {
     /// Guards the child `pid`. Drop the guard before the child, whose death hides its descendants.
-    #[must_use]
     pub fn below(pid: u32) -> Self {
         Self(pid.try_into().ok())
     }
@@ -138,7 +134,6 @@ impl Drop for KillOnDrop {
 }
 
 /// The memory that this process and its descendants use, if it exceeds `max_bytes`.
-#[must_use]
 pub fn excess_memory_bytes(max_bytes: u64) -> Option<u64> {
     let own = getpid().as_raw_pid();
     let sample = || {

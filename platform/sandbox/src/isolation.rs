@@ -40,16 +40,13 @@ const MAX_PROCESSES: u64 = 4_096;
 
 /// Whether programs must be kept from this machine's key unless an operator decides otherwise. That
 /// holds on a cluster from `synod init`, whose machines keep a roster beside their authorities.
-#[must_use]
 pub fn is_required() -> bool {
     let mut files = Connector::current().environment().into_iter();
     files.any(|(name, path)| name == "SYNOD_CA" && path.with_file_name("roster.json").exists())
 }
 
 /// Checks that this process can isolate programs, by running one.
-///
-/// # Errors
-/// The reason why it cannot, as a clause about "it".
+/// Errors: the reason why it cannot, as a clause about "it".
 #[expect(unsafe_code, reason = "std starts no process in namespaces")]
 pub fn check() -> Result<(), String> {
     if !geteuid().is_root() {

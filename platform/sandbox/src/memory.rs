@@ -6,7 +6,6 @@ use crate::process::Stat;
 
 /// The memory of a process that no file backs. A page that several processes share is divided
 /// among them. Mapped files do not count, since the kernel can drop their pages.
-#[must_use]
 pub fn used_bytes(process: &Stat) -> u64 {
     let sum = |file: &str, keys: &[&str]| {
         let text = fs::read_to_string(format!("/proc/{}/{file}", process.pid)).ok()?;

@@ -13,9 +13,7 @@ pub const SH: &str = "/bin/sh";
 const BASH: [&str; 4] = ["/bin/bash", "--norc", "-O", "xpg_echo"];
 
 /// The program and the flags that must replace [`SH`] for a command with these variables, if any.
-///
-/// # Errors
-/// Names a variable that no shell of this machine passes on.
+/// Errors: names a variable that no shell of this machine passes on.
 pub fn substitute<'a>(
     variables: impl IntoIterator<Item = &'a str>,
 ) -> io::Result<Option<[&'static str; 4]>> {

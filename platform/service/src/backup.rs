@@ -54,9 +54,7 @@ pub struct Beginning<'a> {
 }
 
 /// Restores a state. `resume` gets a number above all that the old cluster has issued to clients.
-///
-/// # Errors
-/// If the chunks cannot be decoded.
+/// Fails if the chunks cannot be decoded.
 pub fn load<S: HostedState + Default>(
     chunks: Chunks<'_>,
     Beginning { index, epoch, .. }: Beginning<'_>,

@@ -23,7 +23,6 @@ pub struct Base<'a> {
     pub engine: EngineName,
     /// The node's part in each group.
     pub part: Part,
-    /// The settings of the log.
     pub settings: &'a LogSettings,
     /// The limit on what the service that is being created writes to the node's disk.
     pub reserve: DiskReserve,
@@ -43,9 +42,7 @@ pub struct Base<'a> {
 
 impl Base<'_> {
     /// Creates the groups of all hosted services.
-    ///
-    /// # Errors
-    /// The message of the first service that cannot start.
+    /// Errors: the message of the first service that cannot start.
     pub fn seed_all(mut self) -> Result<Vec<AnySeed>, String> {
         let mut seeds = Vec::new();
         for service in self.hosted.clone() {
@@ -94,7 +91,6 @@ impl Base<'_> {
     }
 
     /// The settings of a service's log.
-    #[must_use]
     pub fn log_settings(&self, service: &Service) -> LogSettings {
         let mut settings = self.settings.clone();
         let name = service.profile.name;

@@ -14,9 +14,7 @@ use synod_cluster::config::Setting;
 /// A parsed command.
 pub trait Run: Debug {
     /// Runs the command. One that keeps running writes its log in `log_format`.
-    ///
-    /// # Errors
-    /// A failure that says what happened, and whether anything changed.
+    /// Errors: a failure that says what happened, and whether anything changed.
     fn run(self: Box<Self>, log_format: LogFormat) -> Result<Exit>;
 }
 
@@ -27,7 +25,6 @@ type Parse = fn(&mut ArgMatches) -> clap::error::Result<Box<dyn Run>>;
 pub struct Commands {
     /// Adds the commands to the program's definition.
     pub define: fn(Command) -> Command,
-    /// Whether one of the commands has this name.
     pub has: fn(&str) -> bool,
     /// Converts the matches of one of the commands.
     pub parse: Parse,
@@ -55,7 +52,6 @@ pub struct Commands {
 
 impl Commands {
     /// Declares each variant of `C` as a command of the program.
-    #[must_use]
     pub const fn of<C: Subcommand + Run + 'static>(places: &'static [Place]) -> Self {
         Self {
             define: C::augment_subcommands,
@@ -96,7 +92,6 @@ pub enum Heading {
 
 impl Heading {
     /// Places a command below this heading.
-    #[must_use]
     pub const fn at(self, rank: u16, command: &'static str) -> Place {
         Place { heading: self, rank, command }
     }
@@ -110,7 +105,6 @@ pub struct Place {
     pub heading: Heading,
     /// Lower ranks come first. The program's own commands have 10, 20 and so on.
     pub rank: u16,
-    /// The command's name.
     pub command: &'static str,
 }
 

@@ -39,7 +39,6 @@ pub struct Attachment<'a> {
 impl Attachment<'_> {
     /// The extension of this type: the server of the service that has the list of members, or
     /// options that the program gives to one service.
-    #[must_use]
     pub fn find<T: Any>(&self) -> Option<&T> {
         self.extensions.iter().find_map(|extension| extension.downcast_ref())
     }

@@ -19,7 +19,6 @@ pub struct Offline {
 
 impl Offline {
     /// The functions of `L`.
-    #[must_use]
     pub const fn of<L: Lifecycle>() -> Self {
         Self {
             check: |setup| Ok(L::check(setup)?),

@@ -16,14 +16,12 @@ pub struct Startup<'a> {
 
 impl Startup<'_> {
     /// Emphasizes text that the reader will copy.
-    #[must_use]
     pub fn strong(&self, text: &str) -> String {
         let strong = anstyle::Style::new().bold();
         format!("{strong}{text}{strong:#}")
     }
 
     /// The announced address of the port called `port` on each node that names the service.
-    #[must_use]
     pub fn addresses(&self, profile: &Profile, port: &str) -> Vec<String> {
         let index = profile.ports.iter().position(|own| own.name == port);
         let index = index.expect("the service has declared this port");
@@ -34,7 +32,6 @@ impl Startup<'_> {
 
     /// Adapts a line to TLS, if the cluster uses it: URLs become `https`, and a call of `program`
     /// gets curl's flags for certificates.
-    #[must_use]
     pub fn secured(&self, program: &str, line: &str) -> String {
         let Some(tls) = &self.cluster.tls else { return line.into() };
         let Some((cert, key)) = tls.files().own else { return line.into() };

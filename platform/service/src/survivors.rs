@@ -12,16 +12,13 @@ use synod_engine::NodeId;
 const PREFIX: &str = "survivor-";
 
 /// Durably records in `dir` that `node` is expected to join.
-///
-/// # Errors
-/// If the directory cannot be written.
+/// Fails if the directory cannot be written.
 pub fn record(dir: &Path, node: NodeId) -> io::Result<()> {
     File::create(dir.join(format!("{PREFIX}{}", node.0)))?;
     File::open(dir)?.sync_all()
 }
 
 /// The survivors that are recorded in `dir`, each with its file.
-#[must_use]
 pub fn recorded(dir: &Path) -> Vec<(NodeId, PathBuf)> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let survivors = entries.filter_map(|entry| {

@@ -22,7 +22,6 @@ impl Candidates {
     }
 
     /// Whether `node` may lead.
-    #[must_use]
     pub fn contains(&self, node: NodeId) -> bool {
         self.0.binary_search(&node).is_ok()
     }
@@ -33,25 +32,21 @@ impl Candidates {
     }
 
     /// The number of candidates.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
     /// Whether there are no candidates.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// The candidates with lower ids than `node`, in order.
-    #[must_use]
     pub fn below(&self, node: NodeId) -> &[NodeId] {
         &self.0[..self.0.partition_point(|other| *other < node)]
     }
 
     /// The candidates with higher ids than `node`, in order.
-    #[must_use]
     pub fn above(&self, node: NodeId) -> &[NodeId] {
         &self.0[self.0.partition_point(|other| *other <= node)..]
     }
@@ -66,7 +61,6 @@ impl Candidates {
     /// Epochs come in blocks, with one epoch for each candidate in id order. A new leader takes its
     /// own epoch in the next block, so no two nodes ever take the same one. Among several
     /// successors of one leader, the highest id has the highest epoch.
-    #[must_use]
     pub(crate) fn epoch_after(&self, known: Epoch, node: NodeId) -> Epoch {
         let size = self.0.len() as u64;
         let position = self.below(node).len() as u64;

@@ -13,8 +13,8 @@ use synod_engine::{
 
 use crate::rumors::{Reception, Rumors};
 use crate::{
-    Config, Direction, Event, Judgement, Message, Refusal, Request, Rules, Rumor, RumorId, Timer,
-    RumorFeedback, View,
+    Config, Direction, Event, Judgement, Message, Refusal, Request, Rules, Rumor, RumorFeedback,
+    RumorId, Timer, View,
 };
 
 /// A node that gossips.

@@ -25,7 +25,6 @@ pub struct RumorId {
 /// A rumor. Reference-counted; never copied inside a node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Rumor {
-    /// The rumor's id.
     pub id: RumorId,
     /// The payload.
     pub content: Bytes,
@@ -33,7 +32,6 @@ pub struct Rumor {
 
 impl Rumor {
     /// The rumor's size in a packet, including overhead.
-    #[must_use]
     pub fn size_bytes(&self) -> usize {
         self.content.len() + RUMOR_OVERHEAD_BYTES
     }

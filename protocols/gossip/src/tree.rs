@@ -81,7 +81,6 @@ impl Tree {
     ///
     /// # Panics
     /// If `depth` exceeds [`MAX_DEPTH`](Self::MAX_DEPTH).
-    #[must_use]
     pub fn new(depth: u8) -> Self {
         assert!(depth <= Self::MAX_DEPTH, "a tree has at most {} levels", Self::MAX_DEPTH);
         Self { depth, cells: vec![Sum::ZERO; 1 << depth].into() }
@@ -96,7 +95,6 @@ impl Tree {
     }
 
     /// The sum of all rows in `span`; `None` if that is finer than a leaf.
-    #[must_use]
     pub fn sum(&self, span: Span) -> Option<Sum> {
         let width = self.depth.checked_sub(span.level())?;
         let first = (span.index() as usize) << width;
@@ -105,13 +103,11 @@ impl Tree {
 
     /// The digest with which another node compares all rows in `span`. Empty if `span` is finer
     /// than a leaf.
-    #[must_use]
     pub fn digest(&self, span: Span) -> Digest {
         self.sum(span).map(|sum| (span, sum)).into_iter().collect()
     }
 
     /// The leaf that a row lies in.
-    #[must_use]
     pub fn leaf(&self, place: Place) -> Span {
         Span::around(place, self.depth)
     }

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use synod_engine::{NodeId, Token};
 use synod_gossip::{
-    Config, Direction, Event, Gossip, Judgement, Message, Refusal, Request, Rumor, RumorId, Stop,
-    Timer, RumorFeedback,
+    Config, Direction, Event, Gossip, Judgement, Message, Refusal, Request, Rumor, RumorFeedback,
+    RumorId, Stop, Timer,
 };
 use synod_stage::Stepper;
 

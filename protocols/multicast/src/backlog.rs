@@ -7,7 +7,7 @@ use bytes::Bytes;
 use synod_engine::Token;
 
 use crate::packet::{LENGTH_BYTES, join};
-use crate::{Event, Order, Framing};
+use crate::{Event, Framing, Order};
 
 /// Unsent messages, in request order.
 #[derive(Clone, Default, Hash)]
@@ -169,7 +169,10 @@ mod tests {
     #[test]
     fn a_message_that_a_view_cut_off_begins_again() {
         let mut some = backlog(&[150]);
-        assert_eq!(some.take(100, &mut Vec::new()).map(|content| content.part), Some(Framing::Piece));
+        assert_eq!(
+            some.take(100, &mut Vec::new()).map(|content| content.part),
+            Some(Framing::Piece)
+        );
         some.begin_again(Vec::new());
         assert_eq!(taken(&mut some, 100), [(1, Framing::Piece, 100), (1, Framing::Last, 50)]);
     }

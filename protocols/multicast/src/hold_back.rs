@@ -10,7 +10,7 @@ use synod_engine::NodeId;
 use crate::backlog::PAST;
 use crate::packet::split;
 use crate::stream::Stream;
-use crate::{Multicast, Order, Packet, Framing, Rules};
+use crate::{Framing, Multicast, Order, Packet, Rules};
 
 /// A message that has arrived and is not delivered yet.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -43,7 +43,6 @@ pub enum Wait {
 
 impl<R: Rules> Multicast<R> {
     /// The users' messages in the hold-back queue, by sender and then in the order of sending.
-    #[must_use]
     pub fn held_back(&self) -> Vec<HeldBack> {
         let mut queue = Vec::new();
         for (stream, member) in self.group.streams.iter().zip(&*self.group.members) {

@@ -141,7 +141,7 @@ pub use hold_back::{HeldBack, Wait};
 pub use invariants::Bounded;
 pub use message::{Flush, Hello, Member, Message, ViewId};
 pub use node::Multicast;
-pub use packet::{Packet, Framing};
+pub use packet::{Framing, Packet};
 pub use rules::{MEANINGS, RULES, Rules};
 pub use runs::Runs;
 pub use user::{Event, Order, Refusal, Request, Timer};

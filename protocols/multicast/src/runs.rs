@@ -16,13 +16,11 @@ pub struct Runs {
 
 impl Runs {
     /// Creates an empty set for numbers greater than `after`.
-    #[must_use]
     pub fn after(after: u64) -> Self {
         Self { after, runs: Vec::new() }
     }
 
     /// Creates a set from ascending numbers.
-    #[must_use]
     pub fn of(numbers: impl IntoIterator<Item = u64>) -> Self {
         let mut numbers = numbers.into_iter().peekable();
         let mut runs = Self::after(numbers.peek().map_or(0, |first| first.saturating_sub(1)));
@@ -40,7 +38,6 @@ impl Runs {
     }
 
     /// The highest number, or `after` if the set is empty.
-    #[must_use]
     pub fn last(&self) -> u64 {
         let lengths =
             self.runs.iter().map(|(left_out, taken)| u64::from(*left_out) + u64::from(*taken));
@@ -48,7 +45,6 @@ impl Runs {
     }
 
     /// Whether the set contains `number`.
-    #[must_use]
     pub fn contains(&self, number: u64) -> bool {
         let mut end = self.after;
         self.runs.iter().any(|(left_out, taken)| {

@@ -9,7 +9,7 @@ use synod_engine::{Context, NodeId};
 
 use crate::backlog::Content;
 use crate::config::{ENTRY_BYTES, HEADER_BYTES};
-use crate::{Event, Message, Multicast, Order, Packet, Framing, Rules, Slow, Timer};
+use crate::{Event, Framing, Message, Multicast, Order, Packet, Rules, Slow, Timer};
 
 /// Number of acknowledgements sent per window of received packets.
 const ACKS_PER_WINDOW: u64 = 4;

@@ -10,7 +10,7 @@ use synod_engine::{Instant, NodeId};
 
 use crate::packet::split;
 use crate::repair::RepairWindow;
-use crate::{Event, Order, Packet, Framing, Runs};
+use crate::{Event, Framing, Order, Packet, Runs};
 
 /// The packets of one member, as far as this node knows them.
 #[derive(Clone)]

@@ -29,20 +29,17 @@ impl Ballot {
     pub(crate) const LAST_PROPOSER: NodeId = NodeId((1 << PROPOSER_BITS) - 1);
 
     /// Encodes the ballot as the epoch of a replicated log, preserving the order.
-    #[must_use]
     pub const fn epoch(self) -> Epoch {
         Epoch(self.round << PROPOSER_BITS | self.proposer.0)
     }
 
     /// Decodes a ballot from an epoch.
-    #[must_use]
     pub const fn of(Epoch(epoch): Epoch) -> Self {
         let proposer = NodeId(epoch & Self::LAST_PROPOSER.0);
         Self { round: epoch >> PROPOSER_BITS, proposer }
     }
 
     /// The first ballot of `proposer` above this one.
-    #[must_use]
     pub const fn after(self, proposer: NodeId) -> Self {
         Self { round: self.round + 1, proposer }
     }

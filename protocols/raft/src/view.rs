@@ -20,7 +20,6 @@ pub struct View {
     pub vote: Option<NodeId>,
     /// The entry before the first one in the log.
     pub base: EntryId,
-    /// The last entry.
     pub last: EntryId,
     /// The last entry known to be committed.
     pub commit: Index,

@@ -35,7 +35,6 @@ pub(crate) trait Judged {
 
 impl Foreign {
     /// Describes the model `M` with a name and a short description.
-    #[must_use]
     pub const fn new<M>(name: &'static str, about: &'static str) -> Self
     where
         M: Model<Input: DeserializeOwned + Display, Output: DeserializeOwned + Display>,
@@ -50,13 +49,11 @@ impl Foreign {
     }
 
     /// The model's name in history files.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         self.name
     }
 
     /// A short description of the model.
-    #[must_use]
     pub fn about(&self) -> &'static str {
         self.about
     }

@@ -54,9 +54,7 @@ pub(crate) struct Parsed {
 }
 
 /// Reads a whole history of registers.
-///
-/// # Errors
-/// [`ReadError`], with the number of the line.
+/// Fails with [`ReadError`], with the number of the line.
 pub fn read(from: impl Read) -> Result<Vec<Operation<Input, Output>>, ReadError> {
     let source = Source::read(from)?;
     let notation = Notation::of(source.text()).ok_or_else(ReadError::empty)?;

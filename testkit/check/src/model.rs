@@ -82,9 +82,7 @@ pub trait Model {
 
     /// Determines the version that each operation of one key read and wrote. Requires that no value
     /// was written twice.
-    ///
-    /// # Errors
-    /// [`Unclear`] if the values do not determine the versions. The default always fails.
+    /// Fails with [`Unclear`] if the values do not determine the versions. The default always fails.
     fn versions(
         &self,
         _operations: &[&Operation<Self::Input, Self::Output>],

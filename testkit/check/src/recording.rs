@@ -76,9 +76,7 @@ pub struct Written {
 
 impl Recording {
     /// Reads a history in any supported notation. `format` and `kind` are detected if not given.
-    ///
-    /// # Errors
-    /// [`ReadError`], with the line number.
+    /// Fails with [`ReadError`], with the line number.
     pub fn read(
         from: impl Read,
         format: Option<Format>,
@@ -89,9 +87,7 @@ impl Recording {
 
     /// Like `read`, but selects the model by name: `model`, or else the name in the header. Either
     /// may name one of `others`.
-    ///
-    /// # Errors
-    /// [`ReadError`], with the line number.
+    /// Fails with [`ReadError`], with the line number.
     pub fn read_among(
         from: impl Read,
         format: Option<Format>,
@@ -135,7 +131,6 @@ impl Recording {
     }
 
     /// Returns the history without the text. `None` for transactions, sets and external models.
-    #[must_use]
     pub(crate) fn into_history(self) -> Option<History> {
         match self.content {
             Content::History(history) => Some(history),
@@ -144,7 +139,6 @@ impl Recording {
     }
 
     /// The default consistency level for this kind of history.
-    #[must_use]
     pub fn usual(&self) -> Consistency {
         match &self.content {
             Content::History(history) => history.usual(),
@@ -153,7 +147,6 @@ impl Recording {
     }
 
     /// Counts the operations, clients and keys.
-    #[must_use]
     pub fn size(&self) -> Size {
         let before = self.initial_writes();
         let Size { operations, clients, keys } = match &self.content {
@@ -177,7 +170,6 @@ impl Recording {
 
     /// Checks the history, with at most `max_steps` steps per search, and reports progress. A legal
     /// history is undecided if it shows no write, or if a frequent kind of operation never succeeded.
-    #[must_use]
     pub fn judge(
         &self,
         consistency: Consistency,

@@ -37,9 +37,7 @@ pub(crate) const READ: &str = "the next read its write";
 
 impl Relations {
     /// Computes the relations of `history`.
-    ///
-    /// # Errors
-    /// The verdict, if the relations are ambiguous or contradictory.
+    /// Errors: the verdict, if the relations are ambiguous or contradictory.
     pub(crate) fn of<M: Model>(
         model: &M,
         history: &[Operation<M::Input, M::Output>],

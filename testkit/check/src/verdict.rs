@@ -6,7 +6,6 @@ use crate::Operation;
 
 /// The result of checking a history.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[must_use]
 pub enum Verdict {
     /// The history satisfies the checked guarantee.
     Ok,

@@ -19,7 +19,6 @@ pub struct Grammar {
 
 impl Grammar {
     /// Reads a grammar.
-    #[must_use]
     pub fn new(text: &'static str) -> Self {
         let mut grammar = Self { rules: BTreeMap::new(), templates: Vec::new() };
         for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
@@ -35,8 +34,6 @@ impl Grammar {
         grammar
     }
 
-    /// The templates.
-    #[must_use]
     pub fn templates(&self) -> &[&'static str] {
         &self.templates
     }

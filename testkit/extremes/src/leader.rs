@@ -18,7 +18,6 @@ pub struct Leader<S: StateMachine, D: Duties<S>> {
     pub replica: Replica<S, D>,
     /// The leader's clock.
     pub now: Instant,
-    /// The leader's epoch.
     pub epoch: Epoch,
 }
 

@@ -27,7 +27,6 @@ pub const SEEDS: u64 = 100;
 const SEEDS_OF_A_PARTITION: u64 = 10;
 
 /// Builds all tables, with `seeds` leader crashes per row and a tenth as many runs per partition.
-#[must_use]
 pub fn tables(seeds: u64) -> Vec<Table> {
     let partitions = seeds.div_ceil(SEEDS_OF_A_PARTITION);
     let tables: [&(dyn Fn() -> Table + Sync); 6] = [

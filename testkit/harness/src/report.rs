@@ -27,13 +27,11 @@ pub struct Rows {
 pub struct Program {
     /// The name under which `synod` is invoked.
     pub program: &'static str,
-    /// The program's version.
     pub version: &'static str,
 }
 
 impl Program {
     /// The command that starts the lab at `link`, which contains no quotation mark.
-    #[must_use]
     pub fn lab_command(self, link: &str) -> String {
         format!("{} lab --link '{link}'", self.program)
     }
@@ -44,14 +42,12 @@ impl Program {
 }
 
 /// Tabulates how often a run reached each coverage point.
-#[must_use]
 pub fn points(report: &Report) -> Rows {
     let rows = report.sometimes.iter().map(|(point, count)| vec![point.into(), count.to_string()]);
     Rows { headings: &["point", "times"], rows: rows.collect() }
 }
 
 /// A run's report as JSON.
-#[must_use]
 pub fn as_json(report: &Report) -> Value {
     json!({
         "seed": report.seed,
@@ -67,15 +63,12 @@ pub fn as_json(report: &Report) -> Value {
 }
 
 /// The mean and standard deviation as JSON.
-#[must_use]
 pub fn spread(of: Spread) -> Value {
     json!({ "mean": of.mean(), "deviation": of.deviation() })
 }
 
 /// Writes the decisions of a run, and makes the directory for them.
-///
-/// # Errors
-/// An I/O error if the file cannot be written.
+/// Errors: an I/O error if the file cannot be written.
 pub fn write(file: &Path, decisions: &Decisions) -> io::Result<()> {
     let dir = file.parent().unwrap_or(Path::new("."));
     std::fs::create_dir_all(dir)?;
@@ -95,9 +88,7 @@ pub struct Small {
 impl Small {
     /// Shrinks the failure of `log` and writes it to `file`. Stops after `time` or when `goes_on`
     /// returns `false`. Returns `None` if the replay does not reproduce the failure.
-    ///
-    /// # Errors
-    /// If `file` cannot be written.
+    /// Fails if `file` cannot be written.
     pub fn of(
         log: &Decisions,
         subjects: &[Subject],
@@ -120,7 +111,6 @@ impl Small {
     }
 
     /// The shrunk failure as JSON.
-    #[must_use]
     pub fn as_json(&self, program: Program) -> Value {
         let Self { file, draws, of, events, tried } = self;
         json!({ "shrunk": { "file": file, "draws": draws, "of": of, "events": events, "runs": tried,
@@ -128,7 +118,6 @@ impl Small {
     }
 
     /// The shrunk failure as text.
-    #[must_use]
     pub fn as_text(&self, program: Program) -> String {
         let Self { draws, of, events, tried, .. } = self;
         let command = self.command(program);
@@ -153,13 +142,11 @@ pub struct Batch<'a> {
 
 impl Batch<'_> {
     /// The expected coverage points that were not reached.
-    #[must_use]
     pub fn missed(&self) -> Vec<&'static str> {
         self.summary.missed(&self.runs.of.points())
     }
 
     /// The most severe verdict among the runs. Sound runs that prove nothing are undecided.
-    #[must_use]
     pub fn verdict(&self) -> Kind {
         if self.why_vacuous().is_some() { Kind::Undecided } else { self.summary.worst() }
     }
@@ -176,7 +163,6 @@ impl Batch<'_> {
     }
 
     /// Points, faults and mixes.
-    #[must_use]
     pub fn tables(&self) -> [Rows; 3] {
         let summary = self.summary;
         let reached = summary.sometimes.iter().map(|(point, count)| (point, count.to_string()));
@@ -209,7 +195,6 @@ impl Batch<'_> {
     }
 
     /// The failures, how to see them again, and how fast it went.
-    #[must_use]
     pub fn as_text(&self, program: Program) -> String {
         const ANY_TEXT: &str = "writing to a string cannot fail";
         let Self { runs, summary, small, seconds } = self;
@@ -241,7 +226,6 @@ impl Batch<'_> {
     }
 
     /// The results as JSON.
-    #[must_use]
     pub fn as_json(&self, program: Program) -> Value {
         let summary = self.summary;
         let mixes = summary.mixes.iter().map(|(mix, tally)| {
@@ -277,7 +261,6 @@ impl Batch<'_> {
 }
 
 /// An injected bug as a row: protocol, rule, meaning, seed, violated invariant, draws, events, seconds.
-#[must_use]
 pub fn bug_as_row(bug: &InjectedBug, found: Option<&Found>, seconds: f64) -> Vec<String> {
     let meaning = bug.meaning().split(['(', ':', ';']).next().unwrap_or_default().trim();
     let mut row = vec![bug.of.to_string(), bug.rule().to_owned(), meaning.to_owned()];
@@ -298,7 +281,6 @@ pub fn bug_as_row(bug: &InjectedBug, found: Option<&Found>, seconds: f64) -> Vec
 }
 
 /// The result of the search for an injected bug, as JSON.
-#[must_use]
 pub fn bug_as_json(bug: &InjectedBug, found: Option<&Found>, seconds: f64) -> Value {
     let shrunk = found.and_then(|found| found.small.as_ref()).map(|small| {
         let draws = small.run.decisions.as_ref().map(Decisions::weight);

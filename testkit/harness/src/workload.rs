@@ -107,9 +107,7 @@ pub trait CheckedWorkload: Workload {
     fn history(&self, calls: Calls<Self>) -> History<Self>;
 
     /// Runs additional checks on a history that satisfies the model.
-    ///
-    /// # Errors
-    /// A description of the violation.
+    /// Errors: a description of the violation.
     fn examine(&self, history: &History<Self>) -> Result<(), String> {
         let _ = history;
         Ok(())

@@ -59,9 +59,7 @@ pub fn server(Member { client, http, .. }: &Member) -> Server {
 }
 
 /// Looks up the rule that `--without` names.
-///
-/// # Errors
-/// A usage error that lists the rules.
+/// Errors: a usage error that lists the rules.
 pub fn injected(of: Subject, name: &str) -> Result<Injected> {
     Injected::named(of, name).ok_or_else(|| {
         let names: Vec<_> = Injected::all(of).map(|injected| injected.name(of)).collect();

@@ -109,18 +109,14 @@ struct Shared {
 
 impl Network {
     /// Starts a network with no faults and no nodes.
-    ///
-    /// # Errors
-    /// If the thread or its event loop cannot be created.
+    /// Fails if the thread or its event loop cannot be created.
     pub fn start() -> io::Result<Self> {
         Self::start_admitting(|_| true)
     }
 
     /// Like [`start`](Self::start), but closes the connections that `admits` refuses. A node takes
     /// each forwarded caller for the user of this process.
-    ///
-    /// # Errors
-    /// As [`start`](Self::start).
+    /// Errors: as [`start`](Self::start).
     pub fn start_admitting(admits: fn(&TcpStream) -> bool) -> io::Result<Self> {
         let (states, speeds) =
             (watch::channel(BTreeMap::new()).0, watch::channel(BTreeMap::new()).0);
@@ -135,17 +131,13 @@ impl Network {
 
     /// Forwards a free local port to `node`, which listens at `to`. Returns the address for its
     /// peers.
-    ///
-    /// # Errors
-    /// If no port is free.
+    /// Fails if no port is free.
     pub fn forward_to(&self, node: usize, to: SocketAddr) -> io::Result<SocketAddr> {
         self.forward(node, SocketAddr::from(([127, 0, 0, 1], 0)), to)
     }
 
     /// Forwards `at` to `node`, which listens at `to`. Returns the address for its peers.
-    ///
-    /// # Errors
-    /// If `at` cannot be bound.
+    /// Fails if `at` cannot be bound.
     pub fn forward(&self, node: usize, at: SocketAddr, to: SocketAddr) -> io::Result<SocketAddr> {
         let _here = self.handle.enter();
         let socket = socket_for(at)?;
@@ -191,7 +183,6 @@ impl Network {
     }
 
     /// The time that the busiest slow link has spent on sending since it was slowed down.
-    #[must_use]
     pub fn longest_busy_time(&self) -> Duration {
         self.shared.speeds.borrow().values().map(|slow| slow.busy).max().unwrap_or_default()
     }

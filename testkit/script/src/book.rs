@@ -29,9 +29,7 @@ pub struct Played {
 }
 
 /// [`compare`], or [`rewrite`] with `SYNOD_REWRITE=1` in the environment.
-///
-/// # Errors
-/// [`ScriptError`], with file and line.
+/// Fails with [`ScriptError`], with file and line.
 pub fn check<L: Scripted<Rules: Default>>(path: impl AsRef<Path>) -> Result<(), ScriptError> {
     if std::env::var("SYNOD_REWRITE").is_ok_and(|value| value == "1") {
         rewrite::<L>(path, L::Rules::default())
@@ -41,9 +39,7 @@ pub fn check<L: Scripted<Rules: Default>>(path: impl AsRef<Path>) -> Result<(), 
 }
 
 /// Runs a script and compares its output with the output in the file.
-///
-/// # Errors
-/// [`ScriptError`], with file and line.
+/// Fails with [`ScriptError`], with file and line.
 pub fn compare<L: Scripted>(path: impl AsRef<Path>, rules: L::Rules) -> Result<(), ScriptError> {
     let path = path.as_ref();
     let text = read(path)?;
@@ -57,9 +53,7 @@ pub fn compare<L: Scripted>(path: impl AsRef<Path>, rules: L::Rules) -> Result<(
 }
 
 /// Runs a script and writes its output into the file. Its `expect` commands must still hold.
-///
-/// # Errors
-/// [`ScriptError`], with file and line. The file is then unchanged.
+/// Fails with [`ScriptError`], with file and line. The file is then unchanged.
 pub fn rewrite<L: Scripted>(path: impl AsRef<Path>, rules: L::Rules) -> Result<(), ScriptError> {
     let path = path.as_ref();
     let text = read(path)?;
@@ -73,9 +67,7 @@ pub fn rewrite<L: Scripted>(path: impl AsRef<Path>, rules: L::Rules) -> Result<(
 }
 
 /// Runs a script and ignores the output in the file. `narrates` turns narration on from the start.
-///
-/// # Errors
-/// [`ScriptError::File`]. Other failures are reported in the returned value.
+/// Fails with [`ScriptError::File`]. Other failures are reported in the returned value.
 pub fn play<L: Scripted>(
     path: impl AsRef<Path>,
     rules: L::Rules,
@@ -87,9 +79,7 @@ pub fn play<L: Scripted>(
 
 /// Like [`play`], but continues after an expectation that does not hold, so that a run without a
 /// safety rule reaches the violation. If there is none, the first such expectation is the failure.
-///
-/// # Errors
-/// [`ScriptError::File`]. Other failures are reported in the returned value.
+/// Fails with [`ScriptError::File`]. Other failures are reported in the returned value.
 pub fn play_on<L: Scripted>(
     path: impl AsRef<Path>,
     rules: L::Rules,
@@ -105,9 +95,7 @@ pub fn play_on<L: Scripted>(
 }
 
 /// Returns the name in the script's `engine` command, if it starts with one.
-///
-/// # Errors
-/// [`ScriptError::File`].
+/// Fails with [`ScriptError::File`].
 pub fn engine(path: impl AsRef<Path>) -> Result<Option<String>, ScriptError> {
     let text = read(path.as_ref())?;
     let first = text.lines().find(|line| !line.trim().is_empty() && !line.starts_with('#'));

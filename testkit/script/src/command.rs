@@ -25,9 +25,7 @@ pub(crate) enum Command {
 }
 
 /// Checks the syntax of a command, regardless of context.
-///
-/// # Errors
-/// A description of the syntax error.
+/// Errors: a description of the syntax error.
 pub fn understand(line: &str) -> Result<(), String> {
     line.parse::<Line>().map(drop).map_err(String::from)
 }

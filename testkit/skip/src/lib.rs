@@ -29,7 +29,6 @@ pub fn skipped(reason: &str) {
 }
 
 /// The seeds of a simulation: a fifth of `count`, or all with `SYNOD_TEST_ALL_SEEDS=1`.
-#[must_use]
 pub fn seeds(count: u64) -> Range<u64> {
     if has_all_seeds() {
         return 0..count;
@@ -40,7 +39,6 @@ pub fn seeds(count: u64) -> Range<u64> {
 }
 
 /// Whether [`seeds`] gives all seeds. Only then must a simulation reach its rare events.
-#[must_use]
 pub fn has_all_seeds() -> bool {
     std::env::var_os("SYNOD_TEST_ALL_SEEDS").is_some_and(|value| value == "1")
 }

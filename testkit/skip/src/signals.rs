@@ -8,9 +8,7 @@ use rustix::process::{Pid, Signal, kill_process};
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends a signal. After SIGSTOP, waits until the process has stopped or exited.
-///
-/// # Errors
-/// If the process does not exist or belongs to another user.
+/// Fails if the process does not exist or belongs to another user.
 pub fn send(pid: Pid, signal: Signal) -> rustix::io::Result<()> {
     kill_process(pid, signal)?;
 

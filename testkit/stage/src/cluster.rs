@@ -33,7 +33,6 @@ pub struct Timers<T> {
 #[derive(Clone)]
 #[allow(missing_debug_implementations, reason = "engines are printed through their views")]
 pub struct Cluster<E: ReplicatedLog, I> {
-    /// The nodes, by id.
     pub nodes: BTreeMap<u64, Node<E>>,
     /// The messages in flight, oldest first.
     pub network: Vec<Envelope<E::Message>>,
@@ -333,7 +332,6 @@ where
     }
 
     /// The leader of the newest epoch.
-    #[must_use]
     pub fn leader(&self) -> Option<u64> {
         let up = self.nodes.iter().filter(|(_, node)| node.is_up);
         let status = up.map(|(id, node)| (node.engine.status(), *id));
@@ -342,19 +340,16 @@ where
     }
 
     /// The commit index of every node.
-    #[must_use]
     pub fn commits(&self) -> Vec<u64> {
         self.nodes.values().map(|node| node.engine.status().commit.0).collect()
     }
 
     /// The last index of every node.
-    #[must_use]
     pub fn lasts(&self) -> Vec<u64> {
         self.nodes.values().map(|node| node.engine.status().last.0).collect()
     }
 
     /// Formats the view of each node on its own line.
-    #[must_use]
     pub fn picture(&self) -> String {
         let line = |(id, node): (&u64, &Node<E>)| {
             let down = if node.is_up { "" } else { " (down)" };

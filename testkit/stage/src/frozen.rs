@@ -35,7 +35,6 @@ fn encoded<T: Serialize>(value: &T) -> Vec<u8> {
 }
 
 /// The membership in the frozen messages and records of all logs. It must never change.
-#[must_use]
 pub fn frozen_members() -> Arc<Membership> {
     let roles = [
         MemberRole::Learner,

@@ -136,7 +136,6 @@ impl<E: ReplicatedLog> Node<E> {
     }
 
     /// Builds a new engine from the durable records, as a restart would.
-    #[must_use]
     pub fn rebuilt(&self) -> E {
         let mut engine = E::new(self.config.clone());
         for record in self.kept() {
@@ -147,7 +146,6 @@ impl<E: ReplicatedLog> Node<E> {
 
     /// The records that a driver must retain: those that the newest checkpoint keeps, and all later
     /// ones.
-    #[must_use]
     pub fn kept(&self) -> &[E::Record] {
         let durable = self.durable_records();
         let oldest = |(position, record): (usize, &E::Record)| {
@@ -157,8 +155,6 @@ impl<E: ReplicatedLog> Node<E> {
         &durable[oldest.unwrap_or(0)..]
     }
 
-    /// All records that are durable.
-    #[must_use]
     pub fn durable_records(&self) -> &[E::Record] {
         &self.records[..self.durable]
     }
@@ -168,14 +164,11 @@ impl<E: ReplicatedLog> Node<E> {
         self.random = Random::new(seed << 8 | self.id().0);
     }
 
-    /// The node's id.
-    #[must_use]
     pub fn id(&self) -> NodeId {
         self.id
     }
 
     /// The engine's view.
-    #[must_use]
     pub fn view(&self) -> E::View {
         self.engine.view()
     }
@@ -312,7 +305,6 @@ impl<E: ReplicatedLog> Node<E> {
     ///
     /// # Panics
     /// If the task is not a log read.
-    #[must_use]
     pub fn read_log(&self, task: Task) -> Output {
         let Task::ReadLog { first, last } = task else { panic!("{task:?} reads nothing") };
         let position = |number: u64| self.counted_from + number as usize;

@@ -31,13 +31,11 @@ impl<E: Engine> Stepper<E> {
     }
 
     /// Sets the seed of the random number generator.
-    #[must_use]
     pub fn with_seed(self, seed: u64) -> Self {
         Self { random: Random::new(seed), ..self }
     }
 
     /// Makes every step assert that its messages and events wait for the disk.
-    #[must_use]
     pub fn with_held_effects(self) -> Self {
         Self { must_hold: true, ..self }
     }
@@ -103,13 +101,11 @@ impl<E: Engine> Outputs<E> {
     }
 
     /// The sent messages, each with its receiver.
-    #[must_use]
     pub fn sent(&self) -> Vec<(u64, E::Message)> {
         self.sends().map(|(to, message, _)| (to, message.clone())).collect()
     }
 
     /// The receiver of each sent message.
-    #[must_use]
     pub fn receivers(&self) -> Vec<u64> {
         self.sends().map(|(to, ..)| to).collect()
     }
@@ -126,7 +122,6 @@ impl<E: Engine> Outputs<E> {
     }
 
     /// The emitted events.
-    #[must_use]
     pub fn events(&self) -> Vec<E::Event> {
         let events = self.0.iter().filter_map(|effect| match effect {
             Effect::Emit { event, .. } => Some(event.clone()),
@@ -136,13 +131,11 @@ impl<E: Engine> Outputs<E> {
     }
 
     /// Whether the step sent no message and emitted no event.
-    #[must_use]
     pub fn is_silent(&self) -> bool {
         !self.0.iter().any(is_visible)
     }
 
     /// The persisted records.
-    #[must_use]
     pub fn persisted(&self) -> Vec<&E::Record> {
         let records = self.0.iter().filter_map(|effect| match effect {
             Effect::Persist(record) => Some(record),
@@ -152,7 +145,6 @@ impl<E: Engine> Outputs<E> {
     }
 
     /// Returns the records, and asserts that all precede the first message and the first event.
-    #[must_use]
     pub fn records_first(&self) -> Vec<E::Record> {
         for effect in self.0.iter().skip_while(|effect| !is_visible(effect)) {
             assert!(!matches!(effect, Effect::Persist(_)), "after a message or event: {effect}");

@@ -87,7 +87,6 @@ impl<E: Engine> TimedCluster<E> {
     }
 
     /// The ids of all nodes.
-    #[must_use]
     pub fn ids(&self) -> RangeInclusive<u64> {
         1..=self.processes.len() as u64
     }
@@ -98,7 +97,6 @@ impl<E: Engine> TimedCluster<E> {
     }
 
     /// The engine of a node.
-    #[must_use]
     pub fn engine(&self, id: u64) -> &E {
         &self.processes[id as usize - 1].stepper.engine
     }

@@ -8,13 +8,11 @@ use synod_engine::{Blob, Incarnation, NodeId};
 use synod_log::EntryId;
 
 /// The entry at `index` of `epoch`.
-#[must_use]
 pub fn entry(index: u64, epoch: u64) -> EntryId {
     EntryId { index: Index(index), epoch: Epoch(epoch) }
 }
 
 /// Builds entries with these epochs from index `first` on. Each command is the text `index@epoch`.
-#[must_use]
 pub fn batches(first: u64, epochs: &[u64]) -> Vec<Batch> {
     let mut batches = Vec::new();
     let mut next = first;
@@ -29,20 +27,17 @@ pub fn batches(first: u64, epochs: &[u64]) -> Vec<Batch> {
 }
 
 /// A snapshot of everything up to `index`, whose last entry is of `epoch`.
-#[must_use]
 pub fn snapshot(index: u64, epoch: u64) -> Snapshot {
     let blob = Blob { id: index, size_bytes: 1, checksum: 0 };
     Snapshot { index: Index(index), epoch: Epoch(epoch), blob }
 }
 
 /// The members of a new group.
-#[must_use]
 pub fn founders(nodes: impl IntoIterator<Item = u64>) -> Arc<Membership> {
     Arc::new(Membership::founded_by(&nodes.into_iter().map(NodeId).collect()))
 }
 
 /// The change that adds this node as a non-voting member.
-#[must_use]
 pub fn add(node: u64) -> Change {
     let contact = Contact {
         incarnation: Incarnation::newcomer(node),

@@ -41,7 +41,6 @@ pub struct Columns {
 
 impl Columns {
     /// Creates a formatter for `width` characters per row and, optionally, `height` rows per page.
-    #[must_use]
     pub fn new(clock: Clock, width: usize, height: Option<usize>) -> Self {
         let height = height.unwrap_or(usize::MAX);
         Self { clock, width, height, nodes: Vec::new(), rows: None, shown: String::new() }

@@ -15,7 +15,6 @@ pub struct Entry {
     pub node: Option<String>,
     /// The severity.
     pub level: Level,
-    /// The entry's topic.
     pub topic: Topic,
     /// The message. Engine effects are indented.
     pub text: String,
@@ -23,7 +22,6 @@ pub struct Entry {
 
 impl Entry {
     /// Converts the entry to JSON. `begin` is the start of the trace.
-    #[must_use]
     pub fn as_json(&self, begin: Moment) -> Value {
         let node =
             self.node.as_ref().map(|name| match name.strip_prefix('n').map(str::parse::<u64>) {
@@ -49,13 +47,11 @@ pub enum Writer {
     Simulation,
     /// `synod torture`, which logs the faults that it injects.
     Torture,
-    /// The node of this name.
     Node(String),
 }
 
 impl Writer {
     /// Guesses the producer of a file from its name `stem` and its `beginning`.
-    #[must_use]
     pub fn of(stem: &str, beginning: &str) -> Self {
         if beginning.lines().any(|line| traced(line).is_some()) {
             return Self::Simulation;
@@ -78,7 +74,6 @@ impl Writer {
     }
 
     /// Parses a line. A line without a timestamp gets the timestamp `last`.
-    #[must_use]
     pub fn read(&self, line: &str, last: Option<Moment>) -> Entry {
         let (parsed, node) = match self {
             Self::Simulation => (traced(line), None),

@@ -15,7 +15,6 @@ pub struct Moment(pub u64);
 
 impl Moment {
     /// Reads `2026-12-18T19:21:42.191925Z`, as nodes write it.
-    #[must_use]
     pub fn read(stamp: &str) -> Option<Self> {
         let (date, time) = stamp.strip_suffix('Z')?.split_once('T')?;
         let mut date = date.splitn(3, '-').map(|part| part.parse::<u64>().ok());
@@ -29,7 +28,6 @@ impl Moment {
     }
 
     /// The current time on this machine's clock.
-    #[must_use]
     pub fn now() -> Self {
         Self(clock::now_ns())
     }
@@ -40,13 +38,11 @@ impl Moment {
     }
 
     /// The time since `earlier`, or zero if that is later.
-    #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 
     /// The time of day, `19:21:42.191925`.
-    #[must_use]
     pub fn clock(self) -> String {
         let seconds = self.0 % DAY / SECOND;
         let (hours, minutes) = (seconds / 3_600, seconds / 60 % 60);
@@ -95,7 +91,6 @@ pub enum Mark {
 
 impl Mark {
     /// Resolves the mark for logs that span `begin` to `end`.
-    #[must_use]
     pub fn within(self, begin: Moment, end: Moment) -> Moment {
         match self {
             Self::At(moment) => moment,

@@ -40,13 +40,11 @@ const STEPS: &str = "synod_runtime::steps";
 
 impl Topic {
     /// Whether the topic is so frequent that it is shown only on request.
-    #[must_use]
     pub fn is_noise(self) -> bool {
         matches!(self, Self::Heartbeats | Self::Timers)
     }
 
     /// The topic's name on the command line.
-    #[must_use]
     pub fn name(self) -> String {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
@@ -69,7 +67,6 @@ impl Topic {
     }
 
     /// Classifies a line of a simulation's trace, or a line logged by `module` of a node.
-    #[must_use]
     pub fn of(module: Option<&str>, text: &str) -> Self {
         match module {
             None | Some(STEPS) => Self::of_step(text),

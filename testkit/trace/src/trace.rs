@@ -51,9 +51,7 @@ pub struct Trace {
 
 impl Trace {
     /// Opens these files; `-` is standard input.
-    ///
-    /// # Errors
-    /// If a file cannot be read, or the files' time ranges do not overlap.
+    /// Fails if a file cannot be read, or the files' time ranges do not overlap.
     pub fn open(files: &[PathBuf], filter: Filter) -> Result<Self, Unreadable> {
         let mut sources = Vec::new();
         for path in files {
@@ -87,15 +85,12 @@ impl Trace {
     }
 
     /// The time of the first entry. 0 for simulations.
-    #[must_use]
     pub fn begin(&self) -> Moment {
         self.begin
     }
 
     /// Returns the nodes known so far to appear in the trace.
-    ///
-    /// # Errors
-    /// If a file can no longer be read.
+    /// Fails if a file can no longer be read.
     pub fn nodes(&mut self) -> Result<Vec<String>, Unreadable> {
         let mut nodes = self.writers.clone();
         if !self.filter.follow {
@@ -110,9 +105,7 @@ impl Trace {
     }
 
     /// The next entry that passes the filter, if one is available.
-    ///
-    /// # Errors
-    /// If a file cannot be read any more.
+    /// Fails if a file cannot be read any more.
     #[allow(clippy::should_implement_trait, reason = "there may be more after the last")]
     pub fn next(&mut self) -> Result<Option<Entry>, Unreadable> {
         while !self.is_over
@@ -127,7 +120,6 @@ impl Trace {
     }
 
     /// Whether more entries may arrive after `next` has returned `None`.
-    #[must_use]
     pub fn may_grow(&self) -> bool {
         !self.is_over && self.merged.may_grow()
     }
@@ -148,9 +140,7 @@ impl Trace {
 
 /// Finds the `nodeN.log` files of `synod up` or `synod torture` in `dir`, their rotated
 /// predecessors, and the torture's own log.
-///
-/// # Errors
-/// If the directory cannot be read, or has no node logs.
+/// Fails if the directory cannot be read, or has no node logs.
 pub fn logs_in(dir: &Path) -> Result<Vec<PathBuf>, Unreadable> {
     let entries = std::fs::read_dir(dir).map_err(|error| Unreadable::file(dir, &error))?;
     let is_log = |path: &PathBuf| {
@@ -171,7 +161,6 @@ pub fn logs_in(dir: &Path) -> Result<Vec<PathBuf>, Unreadable> {
 }
 
 /// The path of the log in which a torture run records its faults.
-#[must_use]
 pub fn torture_log(dir: &Path) -> PathBuf {
     dir.join("torture.log")
 }

@@ -46,19 +46,16 @@ const TRIALS: [Trial; 10] = [
 ];
 
 impl Trial {
-    /// All trials.
     pub fn all() -> impl Iterator<Item = Self> {
         TRIALS.into_iter()
     }
 
     /// The trial of this name.
-    #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::all().find(|trial| trial.name == name)
     }
 
     /// The plan of a seed: mixes and transports take turns.
-    #[must_use]
     pub fn plan(&self, seed: u64) -> Plan {
         let turn = seed as usize;
         let transport = self.transports[turn % self.transports.len()];
@@ -67,13 +64,11 @@ impl Trial {
     }
 
     /// The run of this plan, all rules kept.
-    #[must_use]
     pub fn run(&self, plan: Plan) -> Run {
         (self.sound)(plan, Sound)
     }
 
     /// The run of this plan with some rules taken out.
-    #[must_use]
     pub fn run_without(&self, rules: Without, plan: Plan) -> Run {
         (self.without)(plan, rules)
     }

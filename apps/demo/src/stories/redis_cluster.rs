@@ -4,8 +4,8 @@ mod connection;
 
 use std::collections::BTreeSet;
 
-use synod_redis_client::{Status, is_settled};
 use synod_cli::exit::Result;
+use synod_redis_client::{Status, is_settled};
 
 use self::connection::Redis;
 use super::{ForReal, Story};

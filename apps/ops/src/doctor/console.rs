@@ -22,9 +22,7 @@ const ADMIN_CHECKS: &[&str] =
 ///
 /// The requests carry this process's identity, so the result is then reduced to the checks and
 /// names that `caller` may see.
-///
-/// # Errors
-/// A message, if no node answers.
+/// The error is a message, if no node answers.
 pub async fn diagnose(addresses: Vec<String>, caller: &Caller) -> Result<Value, String> {
     let options = Options { timeout_ms: TIMEOUT.as_millis() as u64, ..Options::default() };
     let deadline = Instant::now() + TIMEOUT;

@@ -6,8 +6,8 @@ use std::io::Write;
 use std::net::TcpListener;
 use std::time::Duration;
 
-use synod_redis_client::{Client, Status, is_settled, reply};
 use synod_error::ErrorMessage;
+use synod_redis_client::{Client, Status, is_settled, reply};
 
 use crate::cluster::{Cluster, run, synod};
 use crate::operations::site::{Site, ensure, eventually};

@@ -7,8 +7,8 @@ mod sentinel;
 
 use std::time::Duration;
 
-use synod_redis_client::{Client as Finder, Connection, encode};
 use synod_io::process::Signal;
+use synod_redis_client::{Client as Finder, Connection, encode};
 use synod_tls::Connector;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

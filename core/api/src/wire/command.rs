@@ -21,7 +21,6 @@ const EXPIRY: u8 = 7;
 const CLUSTER: &[u8] = b"\x7fcluster";
 
 /// Encodes a change of the cluster's state for the store's log.
-#[must_use]
 pub fn encode_cluster_command(command: &ClusterCommand) -> Vec<u8> {
     let mut bytes = CLUSTER.to_vec();
     encode(command, &mut bytes);
@@ -29,7 +28,6 @@ pub fn encode_cluster_command(command: &ClusterCommand) -> Vec<u8> {
 }
 
 /// Encodes [`Command::Apply`] of `write`.
-#[must_use]
 pub fn encode_write(write: &Write) -> Vec<u8> {
     /// Upper bound on the bytes of a put besides its key and value.
     const OVERHEAD_BYTES: usize = 24;
@@ -44,13 +42,11 @@ pub fn encode_write(write: &Write) -> Vec<u8> {
 }
 
 /// Whether an encoded command is [`Command::Apply`] or [`Command::Once`].
-#[must_use]
 pub fn is_mvcc_write(command: &[u8]) -> bool {
     matches!(command.first(), Some(&(APPLY | ONCE)))
 }
 
 /// Whether an encoded command is a [`Write::Compact`].
-#[must_use]
 pub fn is_compaction(command: &[u8]) -> bool {
     /// The variant index of [`Write::Compact`].
     const COMPACT: u8 = 6;
@@ -59,14 +55,12 @@ pub fn is_compaction(command: &[u8]) -> bool {
 
 /// Decodes a change of the cluster's state. `None` for any other command.
 #[inline]
-#[must_use]
 pub fn decode_cluster_command(command: &[u8]) -> Option<ClusterCommand> {
     decode(command.strip_prefix(CLUSTER)?).ok()
 }
 
 /// Whether only the leader itself may propose an encoded command: a tick, an expiry of leases, or a
 /// change of the cluster's state.
-#[must_use]
 pub fn is_for_hosts(command: &[u8]) -> bool {
     /// The variant index of [`Command::Tick`].
     const TICK: u8 = 4;
@@ -77,7 +71,6 @@ pub fn is_for_hosts(command: &[u8]) -> bool {
 /// Whether an encoded [`Command`] is a put, delete, compare-and-swap or renewal of a lease. Appends
 /// are excluded because they copy the existing value.
 #[inline]
-#[must_use]
 pub fn is_write_of_one_key(command: &[u8]) -> bool {
     /// The variant indexes of `Put`, `Delete` and `Cas`.
     const OF_ONE_KEY: [u8; 3] = [0, 2, 3];
@@ -88,7 +81,6 @@ pub fn is_write_of_one_key(command: &[u8]) -> bool {
 
 /// The variant index of the operation in an encoded [`Command::Write`].
 #[inline]
-#[must_use]
 pub fn op_of_write(command: &[u8]) -> Option<u8> {
     /// The variant index of [`Command::Write`].
     const WRITE: u8 = 3;

@@ -28,13 +28,11 @@ pub(super) struct EtcdState {
 
 impl Rights {
     /// A number that every change raises, from the first [`Batch`] on.
-    #[must_use]
     pub fn revision(&self) -> u64 {
         self.etcd.revision
     }
 
     /// The revision since which access to keys needs a user even without TLS; `None` if it does not.
-    #[must_use]
     pub fn enforced_since(&self) -> Option<u64> {
         self.etcd.enforced_since
     }
@@ -45,7 +43,6 @@ impl Rights {
     }
 
     /// The roles of a user; `None` if the etcd API shows no such user.
-    #[must_use]
     pub fn roles_of(&self, name: &str) -> Option<&BTreeSet<String>> {
         let user = self.users.get(name)?;
         (name != ROOT || self.etcd.is_root_added || *user != User::default()).then_some(&user.roles)
@@ -57,14 +54,12 @@ impl Rights {
     }
 
     /// Whether a role may do everything.
-    #[must_use]
     pub fn is_unrestricted(&self, role: &str) -> bool {
         self.roles.get(role).is_some_and(|all| all.contains(&crate::Permission::everything()))
     }
 
     /// A role's rights to keys, sorted, including those granted as prefixes. `None` if there is no
     /// such role.
-    #[must_use]
     pub fn key_grants(&self, role: &str) -> Option<Vec<KeyGrant>> {
         let mut grants = self.key_grants.get(role).cloned().unwrap_or_default();
         for permission in self.roles.get(role)?.iter().filter(|other| other.kind != Kind::Watch) {

@@ -245,32 +245,27 @@ impl Roster {
 
 impl Rights {
     /// Whether every member has refused plain connections, and nobody has opened the cluster since.
-    #[must_use]
     pub fn is_secured(&self) -> bool {
         self.trust.facts.is_secured
     }
 
     /// The time until which nodes may go back to plain connections, in seconds since 1970.
-    #[must_use]
     pub fn opened_until_s(&self) -> u64 {
         self.trust.facts.opened_until_s
     }
 
     /// Whether this node of this cluster is known to refuse plain connections.
-    #[must_use]
     pub fn requires_tls(&self, cluster: u64, node: u64) -> bool {
         let (recorded, nodes) = &self.trust.facts.requiring;
         *recorded == cluster && nodes.contains(&node)
     }
 
     /// The ids of the revoked certificates.
-    #[must_use]
     pub fn revoked(&self) -> &OrdSet<Digest> {
         &self.trust.revoked
     }
 
     /// Whether a user exists, and is not known to have this certificate.
-    #[must_use]
     pub fn lacks_presented(&self, user: &str, id: &Digest) -> bool {
         let history = self.trust.histories.get(user);
         self.users.contains_key(user)
@@ -279,25 +274,21 @@ impl Rights {
     }
 
     /// The time at which a user with this name was last removed, in seconds since 1970.
-    #[must_use]
     pub fn removed_at_s(&self, user: &str) -> Option<u64> {
         self.trust.histories.get(user)?.removed_at_s
     }
 
     /// The roster, if the cluster has its own authority.
-    #[must_use]
     pub fn roster(&self) -> Option<&Arc<Roster>> {
         self.trust.roster.as_ref()
     }
 
     /// The tokens for joining, by their hashes.
-    #[must_use]
     pub fn invitations(&self) -> &BTreeMap<Digest, Invitation> {
         &self.trust.facts.invitations
     }
 
     /// A secret for signing sessions, which no removed member knows.
-    #[must_use]
     pub fn session_secret(&self) -> Option<Digest> {
         self.trust.facts.session_secret
     }

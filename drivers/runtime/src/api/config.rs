@@ -14,7 +14,6 @@ use crate::{FreeSpace, LogDisk, PeerVersion};
 /// A node's identity, directory, addresses and limits.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
-    /// This node.
     pub node: NodeId,
     /// The cluster id. Stored in a new directory; a directory of another cluster is refused.
     pub cluster: ClusterId,

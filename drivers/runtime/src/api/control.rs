@@ -22,19 +22,16 @@ pub struct NodeControl {
 
 impl NodeControl {
     /// The founding that the node belongs to.
-    #[must_use]
     pub fn founding(&self) -> Founding {
         self.founding.clone()
     }
 
     /// The damaged files that are being replaced. A restart would fail on them.
-    #[must_use]
     pub fn damage(&self) -> Vec<String> {
         self.scrub.state().unrepaired.clone()
     }
 
     /// The damage that was repaired last, and the time since then.
-    #[must_use]
     pub fn last_repair(&self) -> Option<(String, Duration)> {
         self.scrub.state().repaired.clone().map(|(what, at)| (what, at.elapsed()))
     }

@@ -71,13 +71,11 @@ pub struct DutiesSession<I, O> {
 
 impl<I, O> DutiesSession<I, O> {
     /// The epoch in which this node leads.
-    #[must_use]
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
     /// Returns a sender of inputs to this run.
-    #[must_use]
     pub fn sender(&self) -> DutiesSender<I> {
         self.sender.clone()
     }
@@ -116,9 +114,7 @@ impl<I> Clone for DutiesSender<I> {
 
 impl<I> DutiesSender<I> {
     /// Queues an input, and waits while the queue is full.
-    ///
-    /// # Errors
-    /// The run has ended. The input was not delivered.
+    /// Errors: the run has ended. The input was not delivered.
     pub async fn send(&self, input: I) -> Result<(), NotLeader> {
         self.inputs.send(input).await.map_err(|_| NotLeader)?;
         self.waker.wake();
@@ -126,9 +122,7 @@ impl<I> DutiesSender<I> {
     }
 
     /// Queues an input without waiting.
-    ///
-    /// # Errors
-    /// The queue is full or the run has ended. The input was not delivered.
+    /// Errors: the queue is full or the run has ended. The input was not delivered.
     pub fn try_send(&self, input: I) -> Result<(), InputRefused> {
         self.inputs.try_send(input).map_err(|error| match error {
             TrySendError::Full(_) => InputRefused::Busy,

@@ -47,7 +47,6 @@ impl Frozen {
     }
 
     /// The frozen state, if its type is `T`.
-    #[must_use]
     pub fn state<T: 'static>(&self) -> Option<&T> {
         self.state.downcast_ref()
     }
@@ -65,7 +64,6 @@ pub(crate) type FreezeReply = oneshot::Sender<Result<Option<Frozen>, Refusal>>;
 
 impl AnyNode {
     /// Takes copies of the state of `group`; `None` if this node does not host it.
-    #[must_use]
     pub fn freezer(&self, group: GroupId) -> Option<Freezer> {
         let slot = GroupSlot(self.groups().position(|hosted| hosted == group)?);
         Some(Freezer { slot, inbox: self.inbox.clone() })
@@ -75,9 +73,7 @@ impl AnyNode {
 impl Freezer {
     /// Returns the state with every write acknowledged before this call. `None` if the group is not
     /// a log, has no members here, or this node is its arbiter. Never completes on a stopped node.
-    ///
-    /// # Errors
-    /// The refusal of the read, usually because no leader is known.
+    /// Errors: the refusal of the read, usually because no leader is known.
     pub async fn freeze(&self) -> Result<Option<Frozen>, Refusal> {
         let slot = self.slot;
         let (freeze_reply, copy) = oneshot::channel();
@@ -86,9 +82,7 @@ impl Freezer {
     }
 
     /// Like [`freeze`](Self::freeze), but needs no majority. The state may lack acknowledged writes.
-    ///
-    /// # Errors
-    /// If the node stops meanwhile.
+    /// Fails if the node stops meanwhile.
     pub async fn freeze_applied(&self) -> Result<Option<Frozen>, Refusal> {
         let slot = self.slot;
         let (freeze_reply, copy) = oneshot::channel();

@@ -31,7 +31,6 @@ pub struct SoundLog(pub(crate) Box<dyn Replay>);
 
 impl SoundLog {
     /// Creates a log of type `L`. Each crate that calls this compiles the log and its codecs.
-    #[must_use]
     pub fn new<L: HostedLog + Engine<Rules = Sound>>(config: L::Config) -> Self {
         Self(Box::new(Replaying(L::new(config))))
     }
@@ -109,7 +108,6 @@ impl AnySeed {
     /// Names the group's `service` and the `log` that it runs on. The directory stores both and
     /// refuses others for this group. A node may start without a named group. The group's data is
     /// kept until the node starts with it again.
-    #[must_use]
     pub fn named(self, service: &str, log: &str) -> Self {
         Self { names: Some((service.to_owned(), log.to_owned())), ..self }
     }
@@ -119,7 +117,6 @@ impl AnySeed {
     ///
     /// If the group is new in an existing directory, this node does not found it. The node waits
     /// until it is added, or is [given](crate::AnyNode::found) the founding members.
-    #[must_use]
     pub fn follows(self, other: GroupId) -> Self {
         Self { follows: Some(other), ..self }
     }
@@ -127,14 +124,12 @@ impl AnySeed {
     /// Keeps the node from transferring this group's leadership when its disk is low, stalls or
     /// fails. A transfer ends the [lease](crate::NodeStatus::lease) early, which is unsafe if work
     /// outside the log relies on it. A node that must stop leaves its lease to expire.
-    #[must_use]
     pub fn keeps_leadership(self) -> Self {
         Self { keeps_leadership: true, ..self }
     }
 
     /// Sets the times at which this node has the group's replicas compared. It applies to a state
     /// machine with a [digest](synod_consensus::StateMachine::digest_version).
-    #[must_use]
     pub fn compared(self, compare: CompareSchedule) -> Self {
         Self { compare, ..self }
     }
@@ -142,7 +137,6 @@ impl AnySeed {
     /// Makes a panic of the state machine stop only this group, and not the node. The caller must
     /// follow the group's [health](crate::Handle::health). An [engine](Self::engine) stops together
     /// with the group that it [follows](Self::follows).
-    #[must_use]
     pub fn contains_panics(mut self) -> Self {
         self.log.contain_panics();
         self.service.contain_panics();
@@ -150,25 +144,21 @@ impl AnySeed {
     }
 
     /// Keeps the group's steps out of the log at every level, because its commands hold secrets.
-    #[must_use]
     pub fn with_secrets(self, has_secrets: bool) -> Self {
         Self { has_secrets, ..self }
     }
 
     /// Keeps the group from serving until its [gate is opened](crate::NodeControl::set_gate).
-    #[must_use]
     pub fn gated(self) -> Self {
         Self { gate: Gate::Holding, ..self }
     }
 
     /// Lets the commands that `is_exempt` selects pass the [gate](Self::gated).
-    #[must_use]
     pub fn exempting(self, is_exempt: fn(&[u8]) -> bool) -> Self {
         Self { is_exempt, ..self }
     }
 
     /// The number of the group.
-    #[must_use]
     pub fn group(&self) -> GroupId {
         self.group
     }

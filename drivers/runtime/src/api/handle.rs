@@ -108,13 +108,11 @@ impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
     }
 
     /// The handle of the whole node.
-    #[must_use]
     pub fn node(&self) -> &NodeControl {
         &self.control
     }
 
     /// The verdict on whether this node can serve the group.
-    #[must_use]
     pub fn health(&self) -> &Health {
         &self.request_queue.published_state().health
     }
@@ -125,13 +123,11 @@ impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
     }
 
     /// The result of comparing this replica with the others. `None` if the group has no digest.
-    #[must_use]
     pub fn comparison(&self) -> Option<crate::Comparison> {
         self.control.board.get(self.request_queue.slot)
     }
 
     /// The group's account in the node's memory quota. Proposing does not check it.
-    #[must_use]
     pub fn memory(&self) -> &MemoryQuota {
         &self.memory
     }
@@ -161,13 +157,11 @@ impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
     }
 
     /// The last published status, which may be a few milliseconds old.
-    #[must_use]
     pub fn status(&self) -> NodeStatus {
         self.request_queue.published_state().status()
     }
 
     /// Whether this node knows that it is no member, from its log or from a peer's refusal.
-    #[must_use]
     pub fn is_removed(&self) -> bool {
         let log = self.status().log;
         self.is_refused_as_removed() || !log.members.is_empty() && !log.members.contains(log.node)
@@ -175,7 +169,6 @@ impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
 
     /// Whether a peer has refused this node as a former member. A node that was down learns of its
     /// removal only in this way.
-    #[must_use]
     pub fn is_refused_as_removed(&self) -> bool {
         // A peer that refuses a node with a leader is merely behind. Its refusal is forgotten, or it
         // would count during the next election. A removed node keeps dialling, and is refused again.
@@ -188,38 +181,32 @@ impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
 
     /// Peers whose identity is used by two processes, because a directory was copied. This node
     /// refuses the later one.
-    #[must_use]
     pub fn twins(&self) -> Vec<NodeId> {
         self.duplicates.now()
     }
 
     /// The client address that `node` has advertised since this node started. May be newer than the
     /// address in the log or the configuration.
-    #[must_use]
     pub fn client_address(&self, node: NodeId) -> Option<String> {
         self.contacts.client_address(node)
     }
 
     /// The peer address that `node` has advertised since this node started.
-    #[must_use]
     pub fn peer_address(&self, node: NodeId) -> Option<String> {
         Some(self.contacts.of(node)?.address)
     }
 
     /// The HTTP address that `node` has advertised since this node started.
-    #[must_use]
     pub fn http_address(&self, node: NodeId) -> Option<String> {
         self.contacts.http_address(node)
     }
 
     /// Subscribes to the published status.
-    #[must_use]
     pub fn changes(&self) -> watch::Receiver<NodeStatus> {
         self.request_queue.published_state().changes()
     }
 
     /// Subscribes to leadership changes.
-    #[must_use]
     pub fn leader_changes(&self) -> watch::Receiver<Leadership> {
         self.request_queue.published_state().leader_changes()
     }
@@ -244,9 +231,7 @@ where
 
     /// Reserves memory for `command`, before it is proposed. `estimate_bytes` is what it may add to
     /// any state. Only if that does not fit, [`StateMachine::growth_bytes`] decides.
-    ///
-    /// # Errors
-    /// [`QuotaExceeded`].
+    /// Fails with [`QuotaExceeded`].
     pub async fn admit(
         &self,
         command: &Bytes,

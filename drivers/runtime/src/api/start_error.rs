@@ -75,7 +75,6 @@ pub enum StartError {
 
 impl StartError {
     /// Classifies the failure. `None` if the settings or the release do not fit the stored data.
-    #[must_use]
     pub fn kind(&self) -> Option<FaultKind> {
         match self {
             Self::Identity(error) => error.kind(),

@@ -71,7 +71,11 @@ enum State {
 impl Pool {
     /// Creates a pool for `lanes`, in group order. The pool is full at `max_unapplied` entries and
     /// reads.
-    pub(crate) fn new(lanes: Vec<Arc<dyn ApplyLane>>, max_unapplied: usize, inbox: Arc<Inbox>) -> Self {
+    pub(crate) fn new(
+        lanes: Vec<Arc<dyn ApplyLane>>,
+        max_unapplied: usize,
+        inbox: Arc<Inbox>,
+    ) -> Self {
         let groups = lanes.len();
         let states = vec![State::Idle; groups];
         let row = Schedule { lanes: states, ready: VecDeque::new(), closed: false, lost: false };

@@ -203,9 +203,7 @@ pub(crate) struct ReadError {
 
 /// Restores the state in `blob` into a machine configured like `machine`. `claim` is the claim on
 /// the blob.
-///
-/// # Errors
-/// If the file is missing, damaged, or belongs to another service, or once `stopped` is set.
+/// Fails if the file is missing, damaged, or belongs to another service, or once `stopped` is set.
 pub(crate) fn read<S: StateMachine>(
     machine: &S,
     claim: &BlobPin,
@@ -236,9 +234,7 @@ impl Read for UntilStopped<'_> {
 }
 
 /// Restores the state in `input`, the bytes of `blob`, into a machine configured like `machine`.
-///
-/// # Errors
-/// If the bytes are unreadable, damaged, or belong to another service.
+/// Fails if the bytes are unreadable, damaged, or belong to another service.
 pub fn read_snapshot<S: StateMachine>(
     machine: &S,
     mut input: impl Read,

@@ -36,13 +36,11 @@ pub struct Comparison {
 impl Comparison {
     /// The files with the states that differed when they were replaced. Each is an alarm, until an
     /// operator removes it.
-    #[must_use]
     pub fn kept_states(&self) -> Vec<PathBuf> {
         self.kept.files_for_status()
     }
 
     /// The reason why the state cannot be kept, if that prevents its replacement.
-    #[must_use]
     pub fn keep_failure(&self) -> Option<String> {
         self.kept.failure()
     }
@@ -145,7 +143,6 @@ impl Board {
 
 impl NodeControl {
     /// The comparisons of the service `name`, if it has a digest.
-    #[must_use]
     pub fn comparison(&self, name: &str) -> Option<Comparison> {
         self.board.groups.borrow().values().find(|group| group.service == name).cloned()
     }

@@ -143,7 +143,6 @@ impl Kept {
 }
 
 /// The group and the snapshot in a file from `blobs/kept`. `None` if there is no such file at `path`.
-#[must_use]
 pub fn kept_snapshot(path: &Path) -> Option<(GroupId, Snapshot)> {
     let parts = Vec::from_iter(path.file_name()?.to_str()?.split('-'));
     let [group, index, epoch, checksum] = parts[..] else { return None };

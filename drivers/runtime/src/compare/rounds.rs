@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use synod_consensus::Index;
 use synod_engine::{Instant, NodeId, Sound};
-use synod_replica::comparison::{Standing, Agreement, judge};
+use synod_replica::comparison::{Agreement, Standing, judge};
 use tracing::{debug, error, info};
 
 use super::lane::Step;

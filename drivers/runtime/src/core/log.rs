@@ -242,7 +242,6 @@ pub(crate) trait GroupLog: Send {
     fn persisted(&self) -> Position;
     /// The deadline of the next timer.
     fn deadline(&self) -> Option<Instant>;
-    /// The log's status.
     fn status(&self) -> Option<Status> {
         None
     }

@@ -30,9 +30,7 @@ const MAX_PAUSE_MS: u64 = 500;
 type Lookups = BTreeMap<NodeId, Names>;
 
 /// Starts the agreement on `runtime`, before the core runs.
-///
-/// # Errors
-/// If the node is the only voter, and cannot found its cluster.
+/// Fails if the node is the only voter, and cannot found its cluster.
 pub(crate) fn start(net: &Arc<Net>, runtime: &Runtime) -> io::Result<()> {
     if !net.founding.is_enabled() {
         return Ok(());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use synod_engine::{FoundingId, Incarnation, NodeId, Sound};
-use synod_founding::{Standpoint, Regard, Stage, link};
+use synod_founding::{Regard, Stage, Standpoint, link};
 
 use crate::transport::handshake::{self, Failure, Refusal};
 use crate::transport::{Net, kind};

@@ -33,9 +33,7 @@ impl Founding {
     pub const VARIABLE: &str = "SYNOD_FOUND_WHEN_EMPTY";
 
     /// Reads [`VARIABLE`](Self::VARIABLE).
-    ///
-    /// # Errors
-    /// If it is neither true nor false.
+    /// Fails if it is neither true nor false.
     pub fn read_variable() -> io::Result<bool> {
         let value = std::env::var_os(Self::VARIABLE).unwrap_or_default();
         match value.to_string_lossy().trim().to_ascii_lowercase().as_str() {
@@ -49,9 +47,7 @@ impl Founding {
     }
 
     /// Tells the node in `dir` to found a cluster. The node may be waiting, or start within an hour.
-    ///
-    /// # Errors
-    /// [`ErrorKind::AlreadyExists`] if the directory has a past, or any I/O error.
+    /// Fails with [`ErrorKind::AlreadyExists`] if the directory has a past, or any I/O error.
     pub fn request(dir: &Path) -> io::Result<()> {
         if !is_unfounded(dir)? {
             let why = "it belongs to a cluster already, or waits to be added to one";
@@ -77,7 +73,6 @@ impl Founding {
     }
 
     /// Whether `dir` has a request that no founding has used yet, and that has not expired.
-    #[must_use]
     pub fn is_requested(dir: &Path) -> bool {
         let Ok(text) = fs::read_to_string(dir.join(NAME)) else { return false };
         let made_ms = text.strip_prefix(CONTENTS).and_then(|time| time.trim().parse::<u64>().ok());
@@ -92,7 +87,6 @@ impl Founding {
     }
 
     /// Whether `dir` has neither a past nor a request. A start reports an unreadable directory.
-    #[must_use]
     pub fn lacks_request(dir: &Path) -> bool {
         !Self::is_requested(dir) && is_unfounded(dir).unwrap_or(false)
     }

@@ -47,7 +47,6 @@ pub enum ForceError {
 
 impl ForceError {
     /// Classifies the failure. `None` if it is not one of reading or writing a file.
-    #[must_use]
     pub fn kind(&self) -> Option<FaultKind> {
         match self {
             Self::Identity(error) => error.kind(),
@@ -60,9 +59,7 @@ impl ForceError {
 
 /// Runs `act` on every group's engine, makes the resulting records durable, and gives the directory
 /// a new cluster id. Returns the new identity.
-///
-/// # Errors
-/// [`ForceError`]
+/// Fails with [`ForceError`]
 pub fn force<L, W>(
     lock: &Lock,
     engine: impl Fn(&Identity, GroupId) -> L::Config,

@@ -56,13 +56,11 @@ pub struct AnyLog(Box<dyn Replay>);
 
 impl AnyLog {
     /// Creates a log of type `L`.
-    #[must_use]
     pub fn new<L: HostedLog>(config: L::Config) -> Self {
         Self(Box::new(Replaying(L::new(config))))
     }
 
     /// Wraps an engine that is not a log.
-    #[must_use]
     pub fn engine<E: HostedWorker>(config: E::Config) -> Self {
         let mail = Arc::new(Mail::<E>::new(0));
         Self(Box::new(engine_group::Replaying::new(E::new(config), (), mail)))
@@ -105,7 +103,6 @@ pub enum RepairError {
 
 impl RepairError {
     /// Classifies the failure. `None` if the release does not fit the directory.
-    #[must_use]
     pub fn kind(&self) -> Option<FaultKind> {
         match self {
             Self::Identity(error) => error.kind(),
@@ -123,9 +120,7 @@ impl From<VolumeFault> for RepairError {
 
 /// Checks the locked directory: reads its log, replays the records, and verifies the checksum of
 /// every snapshot that they name. `engine` configures the engine of each group.
-///
-/// # Errors
-/// [`RepairError`]. Damage is reported in the result instead. Nothing was changed.
+/// Fails with [`RepairError`]. Damage is reported in the result instead. Nothing was changed.
 pub fn examine<L: HostedLog>(
     lock: &Lock,
     engine: impl Fn(&Identity, GroupId) -> L::Config,
@@ -134,9 +129,7 @@ pub fn examine<L: HostedLog>(
 }
 
 /// Like [`examine`], where `log_of` gives the log of each group.
-///
-/// # Errors
-/// [`RepairError`]. Damage is reported in the result instead. Nothing was changed.
+/// Fails with [`RepairError`]. Damage is reported in the result instead. Nothing was changed.
 pub fn examine_mixed(
     lock: &Lock,
     log_of: &dyn Fn(&Identity, GroupId) -> AnyLog,
@@ -193,7 +186,6 @@ pub fn examine_mixed(
 /// Whether an undamaged directory looks as if it was emptied and then started again: the node takes itself for a
 /// founder and has met or awaited peers, but holds no snapshot, knows of no commit, and has hardly more records than founding
 /// writes. Peers that knew the earlier directory refuse such a node. A founder that never saw a leader looks the same.
-#[must_use]
 pub fn looks_emptied(lock: &Lock, Checkup { identity, records, .. }: &Checkup) -> bool {
     const FOUNDING_RECORDS: usize = 4;
     let groups = lock.groups().map_or(0, |groups| groups.len()).max(1);
@@ -265,9 +257,7 @@ pub(crate) fn check_paced(
 /// cluster stays unless `cluster` is given. A missing volume counts as replaced.
 ///
 /// After a failure half-way the node does not start, since its log is gone. Run the repair again.
-///
-/// # Errors
-/// [`RepairError`]; nothing was deleted.
+/// Fails with [`RepairError`]; nothing was deleted.
 pub fn give_up(lock: &Lock, cluster: Option<ClusterId>) -> Result<Renewed, RepairError> {
     let aside = next_aside(lock.dir());
     renew(lock, &aside, Incarnation::newcomer(synod_io::random::u64()), cluster)
@@ -275,9 +265,7 @@ pub fn give_up(lock: &Lock, cluster: Option<ClusterId>) -> Result<Renewed, Repai
 
 /// Like [`give_up`], into `aside` and with an `incarnation` that has never run. Safe to repeat
 /// after a failure.
-///
-/// # Errors
-/// [`RepairError`]; nothing was deleted.
+/// Fails with [`RepairError`]; nothing was deleted.
 pub fn give_up_as(lock: &Lock, aside: &Path, incarnation: Incarnation) -> Result<(), RepairError> {
     renew(lock, aside, incarnation, None).map(drop)
 }

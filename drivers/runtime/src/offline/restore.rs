@@ -24,7 +24,6 @@ use crate::{Founding, Frozen, Lock, NodeConfig, StartError};
 
 /// A group and its initial state.
 pub struct Restored<'a> {
-    /// The group's id.
     pub group: GroupId,
     /// The name of the group's service.
     pub service: &'a str,
@@ -34,9 +33,7 @@ pub struct Restored<'a> {
 
 /// Durably creates the directory of `config`, which must not exist, with these groups on the log
 /// `log_name`. `checkpoint` builds a group's first record from the blob with its state.
-///
-/// # Errors
-/// [`StartError`]. The partly written directory is useless: remove it.
+/// Fails with [`StartError`]. The partly written directory is useless: remove it.
 pub fn restore<R: Record + Serialize>(
     config: &NodeConfig,
     log_name: &str,
@@ -95,9 +92,7 @@ fn restore_encoded(
 }
 
 /// The live records of each group in the locked directory, in order. Changes nothing.
-///
-/// # Errors
-/// If the log is unreadable or damaged.
+/// Fails if the log is unreadable or damaged.
 pub fn stored_records(lock: &Lock) -> Result<BTreeMap<GroupId, Vec<Vec<u8>>>, StartError> {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     let found = Log::examine(&lock.dir().join("log"))?;

@@ -30,7 +30,6 @@ pub struct SnapshotParts {
 
 impl SnapshotParts {
     /// Looks for `blob` in the directories of `survivors`. `None` if a part has no intact copy.
-    #[must_use]
     pub fn find(blob: Blob, survivors: &[&Survivor]) -> Option<Self> {
         Self::find_in(blob, survivors.iter().map(|survivor| survivor.dir().join("blobs")))
     }

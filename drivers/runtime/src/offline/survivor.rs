@@ -39,14 +39,12 @@ const OLD_CLUSTER: &str = "recovering/cluster";
 const FIRST_CLUSTER: &str = "first-cluster";
 
 /// The cluster that `dir` belonged to before its first recovery, if it names no service.
-#[must_use]
 pub fn first_cluster(dir: &Path) -> Option<ClusterId> {
     fs::read_to_string(dir.join(FIRST_CLUSTER)).ok()?.parse().ok().map(ClusterId)
 }
 
 /// The file in `dir` that marks a replica as differing from the majority. Its snapshot may hold a wrong state.
 /// The file of the group `except` does not count.
-#[must_use]
 pub fn rejection_marker(dir: &Path, except: Option<GroupId>) -> Option<PathBuf> {
     let ignored = except.map(|group| dir.join(format!("rejected-{}", group.0)));
     let entries = dir.read_dir().into_iter().flatten().flatten();
@@ -69,7 +67,6 @@ pub struct Survivor {
 /// The new contents of one group's log.
 #[derive(Debug)]
 pub struct NewLog<'a> {
-    /// The group's id.
     pub group: GroupId,
     /// The survivor that has the group's name and snapshot.
     pub source: &'a Survivor,
@@ -81,9 +78,7 @@ pub struct NewLog<'a> {
 
 impl Survivor {
     /// Locks and reads `dir`.
-    ///
-    /// # Errors
-    /// If the node runs, or its log is damaged or missing. Nothing was changed.
+    /// Fails if the node runs, or its log is damaged or missing. Nothing was changed.
     pub fn read(dir: &Path) -> Result<Self, ForceError> {
         let lock = Lock::take_existing(dir)?;
         let log = dir.join("log");
@@ -102,32 +97,27 @@ impl Survivor {
     }
 
     /// The directory.
-    #[must_use]
     pub fn dir(&self) -> &Path {
         self.lock.dir()
     }
 
     /// The directory's identity.
-    #[must_use]
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
 
     /// The cluster that the node belonged to before any unfinished recovery.
-    #[must_use]
     pub fn cluster(&self) -> ClusterId {
         let noted = fs::read_to_string(self.dir().join(OLD_CLUSTER)).ok();
         noted.and_then(|text| text.parse().ok()).map_or(self.identity.cluster, ClusterId)
     }
 
     /// The service and log of `group`, if it has a name.
-    #[must_use]
     pub fn kind(&self, group: GroupId) -> Option<&GroupKind> {
         self.kinds.get(&group)
     }
 
     /// The records of each replicated log, in order.
-    #[must_use]
     pub fn logs(&self) -> BTreeMap<GroupId, Vec<&[u8]>> {
         let mut logs = BTreeMap::<_, Vec<_>>::new();
         for entry in self.entries.iter().filter(|entry| self.is_log(entry.group)) {
@@ -141,9 +131,7 @@ impl Survivor {
     }
 
     /// Replaces all replicated logs, and gives the directory a new cluster id. Returns its identity.
-    ///
-    /// # Errors
-    /// [`ForceError`]. The directory has either all old logs or all new ones.
+    /// Fails with [`ForceError`]. The directory has either all old logs or all new ones.
     pub fn refound(&self, logs: &[NewLog<'_>]) -> Result<Identity, ForceError> {
         let dir = self.dir();
         let refused = |path: &Path, why| ForceError::Refused(format!("{}: {why}", path.display()));
@@ -164,9 +152,7 @@ impl Survivor {
     }
 
     /// Writes the snapshot of a state that keeps itself on disk. A start removes it unless the log names it.
-    ///
-    /// # Errors
-    /// If the file cannot be written.
+    /// Fails if the file cannot be written.
     pub fn write_empty_snapshot(&self) -> Result<Blob, ForceError> {
         let write = || {
             let room = Room::new(FreeSpace::default(), &Limits::default());

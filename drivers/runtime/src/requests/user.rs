@@ -61,9 +61,7 @@ pub(crate) trait GroupUser: Send {
     ) -> Taken;
 
     /// Handles an event from the log. A snapshot to install comes with a claim on its blob.
-    ///
-    /// # Errors
-    /// If the log has broken its contract.
+    /// Fails if the log has broken its contract.
     fn handle_event(&mut self, event: Event, claim: Option<BlobPin>) -> Result<(), Violation>;
     /// A snapshot is to be written.
     fn snapshot(&mut self, id: TaskId);

@@ -127,7 +127,6 @@ impl Default for Ledger {
 
 impl NodeConfig {
     /// Gives the node a budget. Set its directory, limits and `free_space` first.
-    #[must_use]
     pub fn with_budget(mut self, plan: Plan) -> Self {
         let space = Some(Space::new(&self, &plan));
         self.free_space.budget =
@@ -136,7 +135,6 @@ impl NodeConfig {
     }
 
     /// The node's budget, if it was given one.
-    #[must_use]
     pub fn budget(&self) -> Option<&Budget> {
         self.free_space.budget.as_ref()
     }
@@ -144,7 +142,6 @@ impl NodeConfig {
 
 impl Budget {
     /// The account of `service`, which is opened if it is new.
-    #[must_use]
     pub fn account(&self, service: &str) -> Account {
         let Plan { shares, front_ends, .. } = &self.0.plan;
         let name = front_ends.get(service).map_or(service, String::as_str);
@@ -166,7 +163,6 @@ impl Budget {
     }
 
     /// All accounts, in the order in which they were opened.
-    #[must_use]
     pub fn accounts(&self) -> Vec<Account> {
         let account = |usage: &Arc<Usage>| Account { budget: self.clone(), usage: usage.clone() };
         read(&self.0.accounts).iter().map(account).collect()
@@ -178,7 +174,6 @@ impl Budget {
     }
 
     /// The amount of `resource` that the services share. `u64::MAX` if there is no limit.
-    #[must_use]
     pub fn total(&self, resource: Resource) -> u64 {
         self.0.total(&read(&self.0.accounts), resource)
     }
@@ -188,13 +183,11 @@ impl Budget {
     }
 
     /// The amount of `resource` that all services use.
-    #[must_use]
     pub fn used(&self, resource: Resource) -> u64 {
         read(&self.0.accounts).iter().map(|usage| usage.used(resource)).sum()
     }
 
     /// The service that is refused first when `resource` runs out.
-    #[must_use]
     pub fn greediest(&self, resource: Resource) -> Option<Account> {
         let margin = self.0.margin(resource, self.total(resource));
         let is_user =
@@ -224,13 +217,11 @@ impl Budget {
     }
 
     /// The size of the log's files.
-    #[must_use]
     pub fn log_bytes(&self) -> u64 {
         self.0.pressure.log_bytes.load(Relaxed)
     }
 
     /// The disk space that is held in advance.
-    #[must_use]
     pub fn held_bytes(&self) -> u64 {
         self.space().map_or(0, Space::held_bytes)
     }
@@ -333,32 +324,27 @@ impl Usage {
 
 impl Account {
     /// The name of the service.
-    #[must_use]
     pub fn name(&self) -> &str {
         &self.usage.name
     }
 
     /// The budget that the account is part of.
-    #[must_use]
     pub fn budget(&self) -> &Budget {
         &self.budget
     }
 
     /// The amount that the service uses.
-    #[must_use]
     pub fn used(&self, resource: Resource) -> u64 {
         self.usage.used(resource)
     }
 
     /// The amount that the service may use whatever the others do.
-    #[must_use]
     pub fn guaranteed(&self, resource: Resource) -> u64 {
         let ledger = &self.budget.0;
         ledger.guaranteed(&read(&ledger.accounts), &self.usage, resource)
     }
 
     /// The amount that the service may take in addition to what it uses.
-    #[must_use]
     pub fn room(&self, resource: Resource) -> u64 {
         let ledger = &self.budget.0;
         let used = self.used(resource);

@@ -114,9 +114,7 @@ impl Room {
     }
 
     /// Whether `bytes` more fit on the file system of `dir`.
-    ///
-    /// # Errors
-    /// If they do not, or if it is not known.
+    /// Fails if they do not, or if it is not known.
     pub(crate) fn fits(&self, dir: &Path, bytes: u64, loan: FloorLoan) -> io::Result<()> {
         let free = self.free.measure(dir)?;
         let kept = self.floor_bytes.saturating_sub(loan.bytes);

@@ -37,7 +37,6 @@ struct Group {
 
 /// Memory that is set aside for a command. Keep it until the command is answered.
 #[derive(Debug, Default)]
-#[must_use]
 pub struct MemoryReservation(Option<(MemoryQuota, usize)>);
 
 /// A command does not fit into the memory quota, and must not be proposed.
@@ -62,25 +61,21 @@ impl MemoryQuota {
     }
 
     /// The account of the group's service in the node's budget.
-    #[must_use]
     pub fn account(&self) -> &Account {
         &self.0.account
     }
 
     /// Whether ordinary writes are refused, because this node's disk or those of a majority are low.
-    #[must_use]
     pub fn is_disk_low(&self) -> bool {
         self.account().budget().pressure().low_node().is_some()
     }
 
     /// Whether so many disks are low that no other node accepts ordinary writes either.
-    #[must_use]
     pub fn is_majority_low(&self) -> bool {
         self.account().budget().pressure().is_majority_low.load(Relaxed)
     }
 
     /// The bytes by which the state may still grow, within its shares of the memory and the disk.
-    #[must_use]
     pub fn room_bytes(&self) -> usize {
         self.memory_room_bytes().min(self.disk_room_bytes())
     }
@@ -90,7 +85,6 @@ impl MemoryQuota {
     }
 
     /// The bytes by which the state may still grow, within its share of the disk.
-    #[must_use]
     pub fn disk_room_bytes(&self) -> usize {
         // Each new byte is in two snapshots. The room of deleted data is still in the account.
         let account = self.account();
@@ -106,19 +100,16 @@ impl MemoryQuota {
     }
 
     /// The quota of the whole node.
-    #[must_use]
     pub fn limit_bytes(&self) -> usize {
         saturate(self.account().budget().total(Resource::Memory))
     }
 
     /// The memory of all state machines of the node.
-    #[must_use]
     pub fn node_bytes(&self) -> usize {
         saturate(self.account().budget().used(Resource::Memory))
     }
 
     /// The memory of this group's state machine.
-    #[must_use]
     pub fn group_bytes(&self) -> usize {
         self.0.used_bytes.load(Relaxed)
     }
@@ -143,9 +134,7 @@ impl MemoryQuota {
     }
 
     /// Reserves memory for a command that adds up to `bytes` to the state.
-    ///
-    /// # Errors
-    /// [`QuotaExceeded`], but never for 0 bytes.
+    /// Fails with [`QuotaExceeded`], but never for 0 bytes.
     pub fn reserve(&self, bytes: usize) -> Result<MemoryReservation, QuotaExceeded> {
         if bytes == 0 {
             return Ok(MemoryReservation(None));
@@ -198,13 +187,11 @@ impl Drop for MemoryReservation {
 
 impl QuotaExceeded {
     /// Whether the command may fit once the commands in flight are answered.
-    #[must_use]
     pub fn is_transient(&self) -> bool {
         self.is_transient
     }
 
     /// Whether the state has room in memory, but its snapshots have none on the disk.
-    #[must_use]
     pub fn is_disk(&self) -> bool {
         self.is_disk
     }

@@ -62,13 +62,11 @@ pub struct DiskReserve {
 
 impl DiskReserve {
     /// A reserve that keeps `kept_bytes` free.
-    #[must_use]
     pub fn new(free: FreeSpace, kept_bytes: u64) -> Self {
         Self { free, kept_bytes, inodes: InodeUse::Alone, account: None }
     }
 
     /// The reserve of the node with this configuration.
-    #[must_use]
     pub fn of(config: &NodeConfig) -> Self {
         let account = config.budget().map(Budget::own_account);
         let reserve = Self::new(config.free_space.clone(), config.limits.ample_bytes());
@@ -76,13 +74,11 @@ impl DiskReserve {
     }
 
     /// This reserve, for a service that creates such files.
-    #[must_use]
     pub fn with_inodes(self, inodes: InodeUse) -> Self {
         Self { inodes, ..self }
     }
 
     /// This reserve, within the share of `service`.
-    #[must_use]
     pub fn for_service(&self, service: &str) -> Self {
         let account = self.free.budget.as_ref().map(|budget| budget.account(service));
         Self { account, ..self.clone() }
@@ -95,15 +91,12 @@ impl DiskReserve {
     }
 
     /// The least number of bytes that services leave free.
-    #[must_use]
     pub fn kept_bytes(&self) -> u64 {
         self.kept_bytes
     }
 
     /// The number of bytes that services may still write on the file system of `dir`.
-    ///
-    /// # Errors
-    /// If the free space cannot be measured, or the file system is read-only.
+    /// Fails if the free space cannot be measured, or the file system is read-only.
     pub fn available(&self, dir: &Path) -> io::Result<u64> {
         let free_bytes = self.free.measure(dir)?;
 
@@ -128,9 +121,7 @@ impl DiskReserve {
     }
 
     /// Checks that a service may write `bytes` more on the file system of `dir`.
-    ///
-    /// # Errors
-    /// [`io::ErrorKind::StorageFull`] if not; otherwise as [`available`](Self::available).
+    /// Fails with [`io::ErrorKind::StorageFull`] if not; otherwise as [`available`](Self::available).
     pub fn check(&self, dir: &Path, bytes: u64) -> io::Result<()> {
         if self.available(dir)? >= bytes.max(1) {
             return Ok(());
@@ -146,7 +137,6 @@ impl DiskReserve {
     }
 
     /// Whether the file system of `dir` counts as full because its inodes are used up.
-    #[must_use]
     pub fn lacks_inodes(&self, dir: &Path) -> bool {
         rustix::fs::statvfs(dir).is_ok_and(|system| self.inodes.is_refused(&system))
     }

@@ -51,9 +51,7 @@ pub enum BadPeers {
 
 impl Peers {
     /// Parses one entry: `ID=HOST:PORT`.
-    ///
-    /// # Errors
-    /// A message, if the text has another form.
+    /// The error is a message, if the text has another form.
     pub fn read_one(text: &str) -> Result<(u64, String), String> {
         let parts = text.trim().split_once('=');
         let parts = parts.and_then(|(id, place)| Some((id.parse().ok()?, place)));
@@ -64,9 +62,7 @@ impl Peers {
     /// Resolves all entries. A node whose name does not resolve, perhaps because its machine is
     /// down, has no address until it sends a datagram. If at most one name resolves, this host's
     /// resolver is assumed broken.
-    ///
-    /// # Errors
-    /// [`BadPeers`], if an id or address is repeated, or a lookup failed and at most one succeeded.
+    /// Fails with [`BadPeers`], if an id or address is repeated, or a lookup failed and at most one succeeded.
     pub fn find(written: &[(u64, String)]) -> Result<Self, BadPeers> {
         let mut found = Self { names: BTreeMap::new(), addresses: BTreeMap::new() };
         let mut lost = None;
@@ -100,9 +96,7 @@ impl Peers {
     }
 
     /// The addresses on which `node` listens, if it runs on this host. May block.
-    ///
-    /// # Errors
-    /// [`BadPeers::Stranger`] and [`BadPeers::Nowhere`].
+    /// Fails with [`BadPeers::Stranger`] and [`BadPeers::Nowhere`].
     pub fn own_addresses(&self, node: u64) -> Result<OwnAddresses, BadPeers> {
         let address = self.address(node)?;
         let mut others = self.names.clone();
@@ -115,9 +109,7 @@ impl Peers {
     }
 
     /// The address of `node`.
-    ///
-    /// # Errors
-    /// [`BadPeers::Stranger`] and [`BadPeers::Nowhere`].
+    /// Fails with [`BadPeers::Stranger`] and [`BadPeers::Nowhere`].
     pub fn address(&self, node: u64) -> Result<SocketAddr, BadPeers> {
         match self.addresses.get(&NodeId(node)) {
             Some(address) if *address != NOWHERE => Ok(*address),

@@ -41,13 +41,11 @@ struct State {
 
 impl DiskWatch {
     /// A watch of `dir` that sees only [timed](Self::timed) writes.
-    #[must_use]
     pub fn new(dir: &Path) -> Self {
         Self(Arc::new(Shared { dir: dir.to_owned(), state: Mutex::default() }))
     }
 
     /// The watched folder.
-    #[must_use]
     pub fn dir(&self) -> &Path {
         &self.0.dir
     }
@@ -68,7 +66,6 @@ impl DiskWatch {
 
     /// Whether a write has taken 10 s so far, or the probes have not recovered from such a write. A disk
     /// that has completed another write within 10 s is only busy.
-    #[must_use]
     pub fn is_hung(&self) -> bool {
         let state = lock(&self.0.state);
         let is_old = |time: &Instant| time.elapsed() >= HUNG_AFTER;
@@ -147,7 +144,6 @@ impl NodeControl {
     }
 
     /// The watches of all volumes other than the log.
-    #[must_use]
     pub fn disk_watches(&self) -> &[DiskWatch] {
         self.disk_watches.get().map_or(&[], Vec::as_slice)
     }

@@ -32,7 +32,6 @@ pub fn restore_umask() {
 }
 
 /// The umask before [`restrict_umask`], for programs that the node starts on behalf of users.
-#[must_use]
 pub fn original_umask() -> Option<u32> {
     #[allow(clippy::useless_conversion, reason = "a mode has 16 bits on some systems")]
     ORIGINAL_UMASK.get().map(|mask| mask.as_raw_mode().into())
@@ -40,9 +39,7 @@ pub fn original_umask() -> Option<u32> {
 
 /// Takes all rights from group and others if others may read or write `path`. A mode that gives rights to the group
 /// alone is the operator's choice, and stays.
-///
-/// # Errors
-/// If the mode cannot be changed, or `path` is a shared directory.
+/// Fails if the mode cannot be changed, or `path` is a shared directory.
 pub fn restrict(path: &Path) -> io::Result<()> {
     match fs::metadata(path)?.mode() {
         mode if mode & OTHERS_READ_OR_WRITE == 0 => Ok(()),
@@ -51,9 +48,7 @@ pub fn restrict(path: &Path) -> io::Result<()> {
 }
 
 /// Lets other users pass through `dir`, but not list it.
-///
-/// # Errors
-/// As [`restrict`].
+/// Errors: as [`restrict`].
 pub fn allow_passage(dir: &Path) -> io::Result<()> {
     restrict(dir)?;
     let mode = fs::metadata(dir)?.mode();
@@ -61,9 +56,7 @@ pub fn allow_passage(dir: &Path) -> io::Result<()> {
 }
 
 /// Applies [`restrict`] to the entries of `dir`, except for symbolic links.
-///
-/// # Errors
-/// As [`restrict`].
+/// Errors: as [`restrict`].
 pub fn restrict_entries(dir: &Path) -> io::Result<()> {
     refuse_shared(fs::metadata(dir)?.mode())?;
     for entry in fs::read_dir(dir)? {

@@ -29,7 +29,6 @@ enum Contents {
 
 impl SealedFile {
     /// The file `name` in `dir`, with its copy beside it.
-    #[must_use]
     pub fn new(dir: &Path, name: &str) -> Self {
         Self { path: dir.join(name), copy: dir.join(format!("{name}.copy")) }
     }
@@ -42,9 +41,7 @@ impl SealedFile {
 
     /// Reads the text, from the copy if the file is damaged. Returns `None` if the file is missing.
     /// `is_valid` judges a text that has no checksum.
-    ///
-    /// # Errors
-    /// [`io::ErrorKind::InvalidData`] if no intact text exists, and any error from reading.
+    /// Fails with [`io::ErrorKind::InvalidData`] if no intact text exists, and any error from reading.
     pub fn read(&self, is_valid: impl Fn(&str) -> bool) -> io::Result<Option<String>> {
         let suspect = match load(&self.path) {
             Ok(Contents::Verified(text)) => return Ok(Some(text)),
@@ -72,15 +69,12 @@ impl SealedFile {
     }
 
     /// The text of the copy, if it is intact.
-    #[must_use]
     pub fn read_copy(&self) -> Option<String> {
         read_verified(&self.copy).ok()
     }
 
     /// Writes the text durably.
-    ///
-    /// # Errors
-    /// Any I/O error. The file is then unchanged.
+    /// Errors: any I/O error. The file is then unchanged.
     pub fn write(&self, text: &str) -> io::Result<()> {
         // The copy is written first, so that it is never older than the file.
         let sealed = seal(text);

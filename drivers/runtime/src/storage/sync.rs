@@ -103,9 +103,7 @@ impl Journal {
     }
 
     /// Appends a record. `position` counts the records of this run.
-    ///
-    /// # Errors
-    /// [`Refused`]; all later records are refused too.
+    /// Fails with [`Refused`]; all later records are refused too.
     pub(crate) fn append<T: Record + Serialize>(
         &mut self,
         group: GroupId,
@@ -118,9 +116,7 @@ impl Journal {
 
     /// Like `append`, for the record that `write` encodes. `checkpoint` is the number of earlier
     /// records that a checkpoint keeps.
-    ///
-    /// # Errors
-    /// [`Refused`]; all later records are refused too.
+    /// Fails with [`Refused`]; all later records are refused too.
     pub(crate) fn append_with(
         &mut self,
         group: GroupId,

@@ -60,32 +60,27 @@ struct Contents {
 impl Volume {
     /// The `name` is unique within a node, and never changes. `is_data` recognises an entry of the
     /// folder that holds data, by its file name.
-    #[must_use]
     pub fn new(name: &'static str, path: PathBuf, is_data: fn(&str) -> bool) -> Self {
         Self { name, path, is_data, is_given_up: false, service: None }
     }
 
     /// Names the service whose data the volume holds.
-    #[must_use]
     pub fn used_by(self, service: &'static str) -> Self {
         Self { service: Some(service), ..self }
     }
 
     /// Lets the volume start empty if the operator has renamed its folder to `path`.
-    #[must_use]
     pub fn unless_moved_to(self, path: &Path) -> Self {
         let is_given_up = Marker::read(path).is_ok_and(|marker| marker.volume == self.name);
         Self { is_given_up, ..self }
     }
 
     /// The name in messages and commands.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         self.name
     }
 
     /// The folder.
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -198,7 +193,6 @@ pub struct Volumes {
 
 impl Volumes {
     /// The log and the snapshots of the node in `dir`, and the volumes of its services.
-    #[must_use]
     pub fn new(dir: &Path, of_services: Vec<Volume>) -> Self {
         let all = [Volume::log(dir), Volume::blobs(dir)].into_iter().chain(of_services);
         Self { dir: dir.to_owned(), all: all.collect() }
@@ -215,9 +209,7 @@ impl Volumes {
     }
 
     /// Checks that a node with these settings may start. Locks and changes nothing.
-    ///
-    /// # Errors
-    /// The first volume that prevents the start. An unusable identity is left to the start itself.
+    /// Errors: the first volume that prevents the start. An unusable identity is left to the start itself.
     pub fn check_start(
         &self,
         cluster: ClusterId,
@@ -239,9 +231,7 @@ impl Volumes {
     }
 
     /// Checks that no volume shows a past of this node, which has no identity.
-    ///
-    /// # Errors
-    /// The first such volume.
+    /// Errors: the first such volume.
     pub fn check_unused(&self, joins: bool) -> Result<(), VolumeFault> {
         // A node that joins founds nothing, and may bring along the disks of a lost member.
         for volume in self.iter().filter(|volume| !(joins && volume.is_of_service())) {
@@ -255,9 +245,7 @@ impl Volumes {
     }
 
     /// Checks that each volume is new, or is there and belongs to `identity`.
-    ///
-    /// # Errors
-    /// The first other volume.
+    /// Errors: the first other volume.
     pub fn check(&self, identity: &Identity) -> Result<(), VolumeFault> {
         let record = Record::read(&self.dir, identity.node);
         for volume in self.iter() {
@@ -348,9 +336,7 @@ impl Volumes {
     }
 
     /// Takes the folder that is now at the path of `volume` for that volume. Deletes nothing.
-    ///
-    /// # Errors
-    /// If the folder cannot be written, or holds data that this node must not use.
+    /// Fails if the folder cannot be written, or holds data that this node must not use.
     pub fn replace(&self, volume: &Volume, identity: &Identity) -> Result<(), VolumeFault> {
         let found = self.contents(volume)?;
 

@@ -44,7 +44,6 @@ pub(crate) type RoundTrip = dyn Fn(NodeId, Duration) + Send + Sync;
 impl Endpoints {
     /// Adds a reserved listen address for peers. Without any, the node uses
     /// [`NodeConfig::listen`](crate::NodeConfig::listen).
-    #[must_use]
     pub fn listen(mut self, at: Reserved) -> Self {
         self.listen.push(at);
         self
@@ -53,7 +52,6 @@ impl Endpoints {
     /// Sets peer addresses as `host:port`, in addition to
     /// [`NodeConfig::peers`](crate::NodeConfig::peers). A name is resolved at every dial, and all
     /// its addresses are tried.
-    #[must_use]
     pub fn peers(mut self, peers: BTreeMap<NodeId, String>) -> Self {
         self.peers = peers;
         self
@@ -63,14 +61,12 @@ impl Endpoints {
     /// which listens on the [addresses](OwnAddresses) of its own entry.
     ///
     /// The node advertises no address, because that would lead peers around a proxy or a tunnel.
-    #[must_use]
     pub fn fixed_group(members: BTreeMap<NodeId, String>) -> Self {
         Self { is_fixed: true, ..Self::default() }.peers(members).advertise("", "")
     }
 
     /// Makes the members of the first group agree on a [founding](crate::Founding) before they open
     /// links. All other groups must have the same members.
-    #[must_use]
     pub fn with_founding(mut self) -> Self {
         self.has_founding = true;
         self
@@ -79,7 +75,6 @@ impl Endpoints {
     /// Shares a number within a [fixed group](Self::fixed_group). The node sends it to each peer
     /// at their first contact, and raises it to any higher number that it receives. Peers that
     /// share no number ignore it.
-    #[must_use]
     pub fn share_maximum(mut self, maximum: Arc<AtomicU64>) -> Self {
         self.maximum = Some(maximum);
         self
@@ -87,9 +82,7 @@ impl Endpoints {
 
     /// Closes a [fixed group](Self::fixed_group) with a key. Connections then use TLS with
     /// certificates that are derived from it, and datagrams are sealed.
-    ///
-    /// # Errors
-    /// If `synod-tls` was built without its feature `rustls`.
+    /// Fails if `synod-tls` was built without its feature `rustls`.
     pub fn key(mut self, key: KeyFile) -> io::Result<Self> {
         self.key = Some(key.clone());
         Ok(self.connector(Connector::new(Tls::group(move || key.derive("runtime tls"))?)))
@@ -112,7 +105,6 @@ impl Endpoints {
 
     /// Sets the `host:port` addresses advertised to peers: one for peers and one for clients. The
     /// defaults are the listen address and no client address.
-    #[must_use]
     pub fn advertise(
         mut self,
         address: impl Into<String>,
@@ -124,7 +116,6 @@ impl Endpoints {
 
     /// Sets the HTTP address advertised to peers, as `host:port`. See
     /// [`Handle::http_address`](crate::Handle::http_address).
-    #[must_use]
     pub fn advertise_http(mut self, address: impl Into<String>) -> Self {
         self.http = address.into();
         self
@@ -132,21 +123,18 @@ impl Endpoints {
 
     /// Sets the connector for dialling peers. If it has [the TLS of a node](synod_tls::Tls::node),
     /// incoming peers must also present a node certificate before their data is read.
-    #[must_use]
     pub fn connector(mut self, connector: Connector) -> Self {
         self.connector = connector;
         self
     }
 
     /// Sets the name resolver.
-    #[must_use]
     pub fn resolver(mut self, resolver: Resolver) -> Self {
         self.resolver = resolver;
         self
     }
 
     /// Calls `callback` with the round-trip time whenever this node has dialled a peer.
-    #[must_use]
     pub fn on_round_trip(
         mut self,
         callback: impl Fn(NodeId, Duration) + Send + Sync + 'static,
@@ -181,9 +169,7 @@ impl Resolver {
     }
 
     /// Returns the distinct addresses of `name`. May block.
-    ///
-    /// # Errors
-    /// If the lookup fails or finds no address.
+    /// Fails if the lookup fails or finds no address.
     pub fn find(&self, name: &str) -> io::Result<Vec<SocketAddr>> {
         let mut found = Vec::new();
         for address in (self.0)(name)? {
@@ -225,9 +211,7 @@ pub struct Reserved {
 impl Reserved {
     /// Reserves `address`. Port 0 takes any free port; connections to it wait instead of being
     /// refused.
-    ///
-    /// # Errors
-    /// If the address is in use or does not belong to this host.
+    /// Fails if the address is in use or does not belong to this host.
     pub fn take(address: SocketAddr) -> io::Result<Self> {
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
         socket.set_reuse_address(true)?;
@@ -242,8 +226,6 @@ impl Reserved {
         Ok(Self { socket, address })
     }
 
-    /// The reserved address.
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -254,9 +236,7 @@ impl Reserved {
     }
 
     /// Starts listening.
-    ///
-    /// # Errors
-    /// Any error from the socket.
+    /// Errors: any error from the socket.
     pub fn listen(self) -> io::Result<TcpListener> {
         // Connections inherit it, and must not hold the address when the node is started again.
         self.socket.set_reuse_address(true)?;

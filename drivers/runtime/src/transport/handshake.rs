@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod_codec::frame::{self, Frame};
 use synod_engine::{ClusterId, Incarnation, NodeId};
-use synod_founding::{Answer, Standpoint, Request, Stage};
+use synod_founding::{Answer, Request, Stage, Standpoint};
 use synod_tls::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

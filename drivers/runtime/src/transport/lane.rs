@@ -78,9 +78,7 @@ pub(crate) fn max_payload_bytes(max_message_bytes: usize) -> usize {
 }
 
 /// The messages in the payload of a frame, each with its group.
-///
-/// # Errors
-/// A malformed payload yields an error as the last item.
+/// Errors: a malformed payload yields an error as the last item.
 pub(crate) fn split(
     mut payload: Bytes,
 ) -> impl Iterator<Item = Result<(GroupId, Bytes), ProtocolError>> {

@@ -36,9 +36,7 @@ enum Outward {
 impl OwnAddresses {
     /// Resolves `endpoint`. The endpoints of the `others` are resolved only if it is a name for
     /// loopback. May block.
-    ///
-    /// # Errors
-    /// If `endpoint` has no address.
+    /// Fails if `endpoint` has no address.
     pub fn find(endpoint: &str, others: &[String], resolver: &Resolver) -> io::Result<Self> {
         let mut addresses = resolver.find(endpoint)?;
         if !is_name(endpoint) || !addresses.iter().all(|address| address.ip().is_loopback()) {
@@ -73,9 +71,7 @@ impl OwnAddresses {
     }
 
     /// Calls `bind` for every address, and skips those that this host does not have.
-    ///
-    /// # Errors
-    /// The address and its error, if one cannot be bound for another reason, or if this host has
+    /// Errors: the address and its error, if one cannot be bound for another reason, or if this host has
     /// none of them.
     pub fn bind<T>(
         &self,

@@ -77,7 +77,6 @@ impl Peers {
         lock(&self.table)
     }
 
-    /// The configured peers.
     pub(crate) fn configured(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.hints.keys().copied()
     }
@@ -93,7 +92,6 @@ impl Peers {
         self.lock().peers.get(&node).cloned()
     }
 
-    /// All peers.
     pub(crate) fn all(&self) -> Vec<Arc<Peer>> {
         self.lock().peers.values().cloned().collect()
     }

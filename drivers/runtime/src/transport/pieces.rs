@@ -29,9 +29,7 @@ pub(super) struct Unfinished(BTreeMap<GroupId, (Vec<u8>, usize)>);
 
 impl Unfinished {
     /// Adds a piece, and returns the message if it is complete.
-    ///
-    /// # Errors
-    /// If the piece is malformed, or the message is longer than `max_bytes`.
+    /// Fails if the piece is malformed, or the message is longer than `max_bytes`.
     pub(super) fn join(
         &mut self,
         group: GroupId,

@@ -55,7 +55,6 @@ where
     W: Workload<E, A>,
 {
     /// The timers that a node has set, in the order of their names.
-    #[must_use]
     pub fn timers(&self, node: NodeId) -> Vec<PendingTimer<E::Timer>> {
         let Some(index) = self.world.index(node) else { return Vec::new() };
         let names = &self.typed.nodes[index as usize].timers;
@@ -81,7 +80,6 @@ where
     }
 
     /// The waiting tasks, except those of paused nodes, in the order in which they are due.
-    #[must_use]
     pub fn tasks(&self) -> Vec<PendingTask> {
         self.world.tasks(&self.nodes)
     }
@@ -95,7 +93,6 @@ where
     ///
     /// # Panics
     /// Unless under manual control.
-    #[must_use]
     pub fn next_due(&self) -> Option<Duration> {
         self.world.next_item(&self.nodes).map(|(at, _)| Duration::from_nanos(at))
     }

@@ -95,7 +95,6 @@ where
     W: Workload<E, A>,
 {
     /// The messages in flight, in the order of sending. Empty unless under manual control.
-    #[must_use]
     pub fn in_flight(&self) -> &[InFlight<E>] {
         &self.typed.in_flight
     }
@@ -145,7 +144,6 @@ where
     ///
     /// # Panics
     /// Unless under manual control.
-    #[must_use]
     pub fn parted_links(&self) -> Vec<(NodeId, NodeId)> {
         self.world.parted_links()
     }
@@ -154,7 +152,6 @@ where
     ///
     /// # Panics
     /// Unless under manual control.
-    #[must_use]
     pub fn cut_links(&self) -> Vec<(NodeId, NodeId)> {
         self.world.manual().cut.iter().copied().collect()
     }

@@ -54,26 +54,21 @@ pub struct Port<'a, I, A> {
 }
 
 impl<I, A> Port<'_, I, A> {
-    /// This node.
-    #[must_use]
     pub fn node(&self) -> NodeId {
         self.node
     }
 
     /// Virtual time since the simulation began.
-    #[must_use]
     pub fn now(&self) -> Duration {
         self.now
     }
 
     /// The leadership, as far as this node knows.
-    #[must_use]
     pub fn leadership(&self) -> Leadership {
         self.leadership
     }
 
     /// The members, as far as this node knows.
-    #[must_use]
     pub fn members(&self) -> &Arc<Membership> {
         self.members
     }
@@ -84,9 +79,7 @@ impl<I, A> Port<'_, I, A> {
     }
 
     /// Queues an input for the duties. The queue is emptied after each callback, so it has no limit.
-    ///
-    /// # Errors
-    /// The duties do not run on this node.
+    /// Errors: the duties do not run on this node.
     pub fn send(&mut self, input: I) -> Result<(), NotLeader> {
         self.inputs.push((self.run.ok_or(NotLeader)?, input));
         Ok(())

@@ -23,9 +23,7 @@ pub struct PlainSettings {
 
 impl PlainSettings {
     /// Reads `SYNOD_INSECURE`, `SYNOD_LOCAL_USERS` and `SYNOD_TRUSTED_HOSTS`.
-    ///
-    /// # Errors
-    /// If `SYNOD_INSECURE` is neither true nor false.
+    /// Fails if `SYNOD_INSECURE` is neither true nor false.
     pub fn from_environment() -> Result<Self, ErrorMessage> {
         let text = |name| env::var_os(name).unwrap_or_default().to_string_lossy().into_owned();
         let list = |name| {
@@ -41,7 +39,6 @@ impl PlainSettings {
     }
 
     /// The variables that give a child process these settings.
-    #[must_use]
     pub fn environment(&self) -> [(&'static str, String); 3] {
         [
             (INSECURE, self.insecure.to_string()),
@@ -51,7 +48,6 @@ impl PlainSettings {
     }
 
     /// The callers of both settings.
-    #[must_use]
     pub fn and(mut self, other: Self) -> Self {
         self.insecure |= other.insecure;
         self.local_users.extend(other.local_users);

@@ -34,7 +34,6 @@ pub enum Source {
 
 impl Source {
     /// The other end of a connection.
-    #[must_use]
     pub fn of(socket: &TcpStream) -> Self {
         match (socket.local_addr(), socket.peer_addr()) {
             (Ok(own), Ok(other)) => Self::between(Transport::Tcp, own, other),
@@ -43,7 +42,6 @@ impl Source {
     }
 
     /// The socket at `other`, which has reached this process at `own`.
-    #[must_use]
     pub fn between(transport: Transport, own: SocketAddr, other: SocketAddr) -> Self {
         // A connection to an address of the same machine mostly has that address as its source. One to
         // a secondary address has the primary, which shows where the kernel is cheap to ask. UDP
@@ -61,7 +59,6 @@ impl Source {
     }
 
     /// The server at `other`, to which this process has connected from `own`.
-    #[must_use]
     pub fn of_server(own: SocketAddr, other: SocketAddr) -> Self {
         // A connection has no owner until it is accepted. Port 0 asks for the listener's.
         match Self::between(Transport::Tcp, own, other) {
@@ -71,7 +68,6 @@ impl Source {
     }
 
     /// The source of one HTTP request on a connection. `has_header` gets names in lower case.
-    #[must_use]
     pub fn of_request(self, has_header: impl Fn(&'static str) -> bool) -> Self {
         if PROXY_HEADERS.into_iter().any(has_header) { Self::Proxy } else { self }
     }

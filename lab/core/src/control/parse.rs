@@ -9,9 +9,7 @@ use crate::words::{Links, node, nodes, number, position, time};
 
 impl Control {
     /// Parses a command. An unknown name is taken for an action of the system.
-    ///
-    /// # Errors
-    /// A message for the user.
+    /// The error is a message for the user.
     pub fn parse(name: &str, words: &[&str]) -> Result<Self, String> {
         Ok(match (name, words) {
             ("deliver", _) => Self::Messages(Verb::Deliver, selection(words)?),

@@ -33,9 +33,7 @@ impl LogAction {
         &["join", "given", "propose", "read", "change", "transfer", "cancel", "snapshot"];
 
     /// Parses a command into its node and its action.
-    ///
-    /// # Errors
-    /// A message for the user.
+    /// The error is a message for the user.
     pub fn parse(name: &str, words: &[&str]) -> Result<(NodeId, Self), String> {
         let ask = |text: String, request| Self::Ask(vec![(text, request)]);
         let action = match (name, words) {

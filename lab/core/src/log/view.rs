@@ -12,7 +12,6 @@ pub fn view<L: Scripted>(log: &L, count: usize) -> Value {
 }
 
 /// The text of a command. `None` for other entries.
-#[must_use]
 pub fn command_text(payload: &Payload) -> Option<String> {
     match payload {
         Payload::Noop | Payload::Members(_) => None,
@@ -21,7 +20,6 @@ pub fn command_text(payload: &Payload) -> Option<String> {
 }
 
 /// A short text for any entry.
-#[must_use]
 pub fn entry_text(payload: &Payload) -> String {
     contents(payload).1
 }

@@ -36,7 +36,6 @@ impl Dialect<Raft<Without>> for Figure2 {
 }
 
 /// A message of Raft with the paper's names. Messages that the paper lacks keep their own text.
-#[must_use]
 pub fn raft_text(message: &Message) -> String {
     match message {
         Message::PreVote { term, last } | Message::Vote { term, last, .. } => {

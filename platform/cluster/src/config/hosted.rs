@@ -12,7 +12,6 @@ use crate::distance::Distance;
 impl Node {
     /// The runtime's configuration and endpoints. `peers` holds the reserved peer addresses and
     /// must not be empty.
-    #[must_use]
     pub fn hosted(&self, peers: Vec<Reserved>) -> (NodeConfig, Endpoints) {
         let (distance, me) = (Distance::new(self.engine, &self.log), self.me());
         let endpoints = Endpoints::default()
@@ -25,7 +24,6 @@ impl Node {
     }
 
     /// The runtime's configuration for this node, which listens for peers at `listen`.
-    #[must_use]
     pub fn runtime_config(&self, listen: SocketAddr) -> NodeConfig {
         NodeConfig {
             limits: self.limits.runtime_on(self.disk_bytes()),
@@ -38,21 +36,17 @@ impl Node {
     }
 
     /// Tells the node to found its cluster.
-    ///
-    /// # Errors
-    /// As [`Founding::request`].
+    /// Errors: as [`Founding::request`].
     pub fn request_founding(&self) -> std::io::Result<()> {
         Founding::request(&self.dir)
     }
 
     /// Whether the node has no data, does not join, and was not told to found a cluster.
-    #[must_use]
     pub fn awaits_founding(&self) -> bool {
         !self.join && !self.founds_when_empty && Founding::lacks_request(&self.dir)
     }
 
     /// The node's part in its group, under the directory's current incarnation.
-    #[must_use]
     pub fn part_as(&self, identity: &Identity) -> Part {
         // `join` applies only to a new directory. Containers share their settings, and a founding
         // member that took itself for a newcomer could never lead again.

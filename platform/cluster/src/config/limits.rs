@@ -38,8 +38,6 @@ impl LimitSettings {
         *self == Self::default()
     }
 
-    /// The limits of the runtime.
-    #[must_use]
     pub fn runtime(&self) -> synod_runtime::Limits {
         self.runtime_on(u64::MAX)
     }
@@ -68,13 +66,11 @@ impl LimitSettings {
     }
 
     /// The quota on the memory of all replicated state. The default depends on this process's limits.
-    #[must_use]
     pub fn memory_quota_bytes(&self) -> usize {
         self.memory_quota_bytes.unwrap_or_else(super::memory::quota_bytes)
     }
 
     /// The times at which this node has the replicas of its services compared.
-    #[must_use]
     pub fn compare_schedule(&self) -> CompareSchedule {
         let mut schedule = CompareSchedule::default();
         if let Some(interval_ms) = self.compare_interval_ms {
@@ -85,13 +81,11 @@ impl LimitSettings {
     }
 
     /// The newest version of the protocol between nodes.
-    #[must_use]
     pub fn peer_version(&self) -> PeerVersion {
         self.peer_version.map_or(PeerVersion::NEWEST, PeerVersion)
     }
 
     /// The limits of the client protocol's server.
-    #[must_use]
     pub fn native(&self) -> super::ClientLimits {
         let mut limits = super::ClientLimits::default();
         apply_settings!(
@@ -107,34 +101,28 @@ impl LimitSettings {
     }
 
     /// Interval between the progress notifications of an idle etcd watch. The default is etcd's.
-    #[must_use]
     pub fn etcd_progress_interval(&self) -> Duration {
         Duration::from_millis(self.etcd_progress_notify_ms.unwrap_or(600_000))
     }
 
     /// The maximum number of unfinished rejoins in a row, each of which keeps another copy of the
     /// data on the disk. With 0, a damaged node does not rejoin by itself.
-    #[must_use]
     pub fn max_rejoin_attempts(&self) -> u32 {
         self.max_rejoin_attempts.unwrap_or(4)
     }
 
     /// Whether a damaged node rejoins by itself.
-    #[must_use]
     pub fn rejoins(&self) -> bool {
         self.max_rejoin_attempts() > 0
     }
 
     /// The value of `max_connections`, if it is set.
-    #[must_use]
     pub fn configured_max_connections(&self) -> Option<u32> {
         self.max_connections
     }
 
     /// Checks the limits.
-    ///
-    /// # Errors
-    /// A message that names the invalid setting.
+    /// The error is a message that names the invalid setting.
     pub fn check(&self) -> Result<(), String> {
         if let Some(bytes) = self.log_segment_bytes
             && !((16 << 20..=1 << 30).contains(&bytes) && bytes.is_multiple_of(4096))

@@ -29,9 +29,7 @@ pub struct PortAddresses {
 
 impl Profile {
     /// The addresses of the service's [ports](Self::ports) on `node`, in their order.
-    ///
-    /// # Errors
-    /// If a default would be above the highest port.
+    /// Fails if a default would be above the highest port.
     pub fn addresses(&self, node: &Node) -> Result<Vec<PortAddresses>, String> {
         self.ports.iter().map(|port| Ok(self.addresses_of(port, node)?)).collect()
     }

@@ -45,7 +45,6 @@ pub struct Profile {
 
 impl Profile {
     /// A service without settings, ports or requirements.
-    #[must_use]
     pub const fn new(name: &'static str) -> Self {
         Self {
             name,
@@ -71,7 +70,6 @@ impl Profile {
     }
 
     /// All known profiles.
-    #[must_use]
     pub fn declared() -> Vec<&'static Self> {
         lock(&DECLARED).clone()
     }

@@ -36,13 +36,11 @@ impl Services {
         self.names == [STORE]
     }
 
-    /// All names.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.names.iter().map(String::as_str)
     }
 
     /// Whether the list names this service.
-    #[must_use]
     pub fn has(&self, service: &str) -> bool {
         self.names().any(|name| name == service)
     }
@@ -64,7 +62,6 @@ impl Services {
     }
 
     /// Returns the union of these services and `others`.
-    #[must_use]
     pub fn with(&self, others: &[String]) -> Self {
         let mut all = self.names.clone();
         for name in others {

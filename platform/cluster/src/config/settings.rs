@@ -89,9 +89,7 @@ pub struct Settings {
 
 impl Settings {
     /// Reads the variables that begin with `SYNOD_NODE_`.
-    ///
-    /// # Errors
-    /// If a setting has an invalid value. Unknown variables are left to [`resolve`](Self::resolve).
+    /// Fails if a setting has an invalid value. Unknown variables are left to [`resolve`](Self::resolve).
     pub fn from_environment(
         variables: impl IntoIterator<Item = (OsString, OsString)>,
     ) -> Result<Self> {
@@ -113,9 +111,7 @@ impl Settings {
     }
 
     /// Sets `key`. `source` names the flag or variable in errors.
-    ///
-    /// # Errors
-    /// If there is no such setting, or the value has the wrong type.
+    /// Fails if there is no such setting, or the value has the wrong type.
     pub fn set(&mut self, source: &str, key: &str, text: &str) -> Result<()> {
         let value = value_of(key, text).map_err(|why| refused(source, &why.to_string()))?;
         let key = if key == "hosts" { "node" } else { key };
@@ -135,9 +131,7 @@ impl Settings {
 
     /// Builds and checks the configuration from these settings and a file, given as path and text.
     /// Without an `id`, the node is the member that has this machine's host name or address.
-    ///
-    /// # Errors
-    /// If a setting is missing or invalid.
+    /// Fails if a setting is missing or invalid.
     pub fn resolve(&self, file: Option<(&Path, &str)>) -> Result<Node> {
         self.resolve_on(file, &synod_io::host::name())
     }

@@ -26,7 +26,6 @@ pub struct TableType {
 impl TableType {
     /// The table is a `T`, which needs `#[serde(deny_unknown_fields, default)]`: a flag or an
     /// environment variable is checked as a table with one key.
-    #[must_use]
     pub const fn of<T: DeserializeOwned>() -> Self {
         Self {
             check_text: |text| BTreeMap::<String, T>::deserialize(text).map(drop),
@@ -45,7 +44,6 @@ pub struct Setting {
 
 impl Setting {
     /// The key and the value, if the setting belongs to the table `[service]`.
-    #[must_use]
     pub fn entry_of(&self, service: &str) -> Option<(&str, &Value)> {
         (self.service == service).then_some((&self.key, &self.value))
     }
@@ -58,9 +56,7 @@ impl Setting {
 
 impl Node {
     /// The settings in a service's table. A missing table counts as empty.
-    ///
-    /// # Errors
-    /// A message for the operator, if the table is no `T`.
+    /// The error is a message for the operator, if the table is no `T`.
     pub fn settings<T: DeserializeOwned>(&self, service: &str) -> Result<T, String> {
         self.table(service).try_into().map_err(|error| format!("[{service}] {}", error.message()))
     }

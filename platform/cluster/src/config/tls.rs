@@ -40,7 +40,6 @@ impl TlsSettings {
     }
 
     /// The paths of the certificates and keys.
-    #[must_use]
     pub fn files(&self) -> Files {
         let with_key = |cert: PathBuf| {
             let key = self.key.clone().unwrap_or_else(|| cert.with_extension("key"));
@@ -61,9 +60,7 @@ fn unusable(error: impl std::fmt::Display) -> Error {
 impl Cluster {
     /// The connector for clients, from `[tls]` and [the environment](Connector::from_environment).
     /// Nodes of other clusters, or of another founding than the file's, refuse its requests.
-    ///
-    /// # Errors
-    /// If a file cannot be used.
+    /// Fails if a file cannot be used.
     pub fn connector(&self) -> Result<Connector> {
         let connector = Connector::from_environment(self.tls.as_ref().map(TlsSettings::files));
         let connector = connector.map_err(unusable)?.with_cluster(Some(self.cluster));
@@ -80,21 +77,17 @@ impl Cluster {
 
 impl Node {
     /// Whether the node hosts the user service.
-    #[must_use]
     pub fn has_users(&self) -> bool {
         self.services.names().any(|name| name == AUTH)
     }
 
     /// Whether the node serves only callers with TLS and a login.
-    #[must_use]
     pub fn requires_tls(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| !tls.accept_plain)
     }
 
     /// The rule for callers without TLS, from the node's settings and those of the process.
-    ///
-    /// # Errors
-    /// If a user does not exist, or a host is malformed.
+    /// Fails if a user does not exist, or a host is malformed.
     pub fn plain_access(&self) -> Result<PlainAccess> {
         let own = PlainSettings {
             insecure: self.insecure,
@@ -105,7 +98,6 @@ impl Node {
     }
 
     /// Problems with the node's TLS files that do not prevent its start, each with advice.
-    #[must_use]
     pub fn tls_warnings(&self, connector: &Connector) -> Vec<(String, String)> {
         let own = self.tls.as_ref().and_then(|settings| settings.files().own);
         let Some((tls, (certificate, key))) = connector.tls().zip(own) else { return Vec::new() };
@@ -129,17 +121,13 @@ impl Node {
     }
 
     /// The node's connector for other nodes. Its TLS settings, if any, are also used for accepting.
-    ///
-    /// # Errors
-    /// If a file cannot be used, or the node has users or a secured directory but no TLS.
+    /// Fails if a file cannot be used, or the node has users or a secured directory but no TLS.
     pub fn connector(&self) -> Result<Connector> {
         self.connector_with(Policy::default())
     }
 
     /// Like [`connector`](Self::connector), under a policy.
-    ///
-    /// # Errors
-    /// As [`connector`](Self::connector).
+    /// Errors: as [`connector`](Self::connector).
     pub fn connector_with(&self, policy: Policy) -> Result<Connector> {
         crate::secured::check(self)?;
         let settings = match &self.tls {

@@ -10,9 +10,7 @@ use crate::error::Result;
 use crate::ports;
 
 /// Gives free ports to the node's services, unless their ports are set or the defaults fit.
-///
-/// # Errors
-/// If there are no free ports.
+/// Fails if there are no free ports.
 pub fn assign_ports(node: &mut Node) -> Result<()> {
     complete(node, &[]).map(drop)
 }

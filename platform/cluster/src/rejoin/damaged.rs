@@ -38,9 +38,7 @@ const BY_HAND: &str = "run `synod repair`, start the node, and run `synod member
 const BY_MERGE: &str = "stop all nodes, and run `synod recover DIR --merge OTHER_DIR...`";
 
 /// Records that the stopped node has found damage, so that the next start of the program rejoins.
-///
-/// # Errors
-/// The reason why the node cannot rejoin by itself. Nothing was changed.
+/// Errors: the reason why the node cannot rejoin by itself. Nothing was changed.
 pub fn report_damage(config: &Node, cause: &str) -> Result<()> {
     if LastMembers::of(config).other_addresses(config).is_empty() {
         return Err(refused(cause, ALONE));
@@ -74,9 +72,7 @@ pub struct Damaged<'a> {
 
 impl<'a> Damaged<'a> {
     /// Finds out whether the node has reported damage, or was interrupted in this part of a rejoin.
-    ///
-    /// # Errors
-    /// If the directory is in use, or the node must not rejoin once more.
+    /// Fails if the directory is in use, or the node must not rejoin once more.
     pub fn find(config: &'a Node) -> Result<Option<Self>> {
         let dir = &config.dir;
         let found = dir.join(FOUND_FILE);
@@ -111,9 +107,7 @@ impl<'a> Damaged<'a> {
 
     /// Has the cluster replace this incarnation, and then moves the damaged files aside. Meanwhile
     /// `listeners` answer with the reason for waiting. Safe to cancel.
-    ///
-    /// # Errors
-    /// The reason why the node cannot rejoin by itself. Nothing was deleted.
+    /// Errors: the reason why the node cannot rejoin by itself. Nothing was deleted.
     pub async fn give_up(mut self, listeners: Vec<TcpListener>) -> Result<()> {
         let config = self.config;
         warn!("{}; the node rejoins by itself if the others have a majority", self.record.cause);

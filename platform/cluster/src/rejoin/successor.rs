@@ -27,7 +27,6 @@ pub struct Successor(Option<Record>);
 
 impl Successor {
     /// Shows the node's last rejoin in its health. Call it before the node serves.
-    #[must_use]
     pub fn find(config: &Node, identity: &Identity, http: &HttpServer) -> Self {
         let record = Record::read(&config.dir, identity);
         let record = record.filter(|record| record.successor == identity.incarnation);

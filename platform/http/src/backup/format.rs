@@ -78,7 +78,6 @@ pub struct Manifest {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct NodeSettings {
-    /// The node's id.
     pub node: u64,
     /// The services that the node's file names. Empty if that file was not available.
     pub services: Vec<String>,
@@ -124,7 +123,6 @@ pub struct Missing {
 
 impl Missing {
     /// The item `name` of `service`.
-    #[must_use]
     pub fn new(service: &str, name: &str, why: &str) -> Self {
         Self { service: service.into(), name: name.into(), why: why.into() }
     }
@@ -135,7 +133,6 @@ pub struct Encoder(Hash);
 
 impl Encoder {
     /// Starts a backup. Also returns its first bytes.
-    #[must_use]
     pub fn new(manifest: &Manifest) -> (Self, Vec<u8>) {
         let mut encoder = Self(Hash::default());
         let json = serde_json::to_vec(manifest).expect("a manifest is JSON");
@@ -154,7 +151,6 @@ impl Encoder {
     }
 
     /// Returns the last bytes of the backup.
-    #[must_use]
     pub fn end(mut self) -> Vec<u8> {
         self.frame(END, 0, &self.0.finish().to_le_bytes())
     }
@@ -215,28 +211,23 @@ impl Decoder {
     }
 
     /// The number of bytes fed so far.
-    #[must_use]
     pub fn size_bytes(&self) -> u64 {
         self.size
     }
 
     /// The manifest, once [`chunk`](Self::chunk) has come past it.
-    #[must_use]
     pub fn manifest(&self) -> Option<&Manifest> {
         self.manifest.as_ref()
     }
 
     /// The items that the frames so far mark as missing.
-    #[must_use]
     pub fn missing(&self) -> &[Missing] {
         &self.missing
     }
 
     /// The next chunk, with the index of its service in the manifest. `None` if the bytes fed so
     /// far hold no further chunk.
-    ///
-    /// # Errors
-    /// [`Flaw`]; nothing more can be read.
+    /// Fails with [`Flaw`]; nothing more can be read.
     pub fn chunk(&mut self) -> Result<Option<(usize, Bytes)>, Flaw> {
         while self.begin()? && !self.buffer.is_empty() {
             let at = self.size - self.buffer.len() as u64;
@@ -258,9 +249,7 @@ impl Decoder {
     }
 
     /// No more bytes come, and all chunks were taken out: the manifest, if the backup was whole.
-    ///
-    /// # Errors
-    /// [`Flaw::CutShort`]
+    /// Fails with [`Flaw::CutShort`]
     pub fn end(&self) -> Result<&Manifest, Flaw> {
         self.manifest.as_ref().filter(|_| self.has_ended).ok_or(Flaw::CutShort(self.size))
     }

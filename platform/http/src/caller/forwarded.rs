@@ -82,7 +82,6 @@ enum ProofFormat {
 
 impl Caller {
     /// The headers with which another node serves a request as this caller's, and not as this node's.
-    #[must_use]
     pub fn forwarding_headers(&self) -> HeaderMap {
         let claim = match &self.identity {
             Identity::Anonymous(anonymous) => {
@@ -108,7 +107,6 @@ impl Caller {
     }
 
     /// Whether the caller has reached another node, which has forwarded its request.
-    #[must_use]
     pub fn is_forwarded(&self) -> bool {
         self.is_forwarded
     }
@@ -158,7 +156,9 @@ impl Caller {
             (Identified::User { name, proof, mark }, None) => {
                 self.find_user(&origin, &name, proof, mark).await?
             }
-            (Identified::Local, _) => return Err(refuse("the caller has no rights at other nodes")),
+            (Identified::Local, _) => {
+                return Err(refuse("the caller has no rights at other nodes"));
+            }
         };
         Ok(Self { is_forwarded: true, ..caller })
     }

@@ -63,7 +63,6 @@ impl OwnedNeed {
 impl Caller {
     /// This caller for one request. It and its clones record the permissions that
     /// [`may`](Self::may) grants, for [`revoked`](Self::revoked). HTTP routes get such a caller.
-    #[must_use]
     pub fn for_request(self) -> Self {
         Self { grants: self.can_change().then(Arc::default), ..self }
     }

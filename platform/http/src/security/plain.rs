@@ -37,7 +37,6 @@ impl Guarded {
 
 impl Security {
     /// The node's rule for callers without a proof.
-    #[must_use]
     pub fn plain_access(&self) -> &PlainAccess {
         self.plain_access.get_or_init(PlainAccess::current)
     }
@@ -53,7 +52,6 @@ impl Security {
     }
 
     /// The services that have [declared](Self::protect) a login at this node.
-    #[must_use]
     pub fn protected(&self) -> Vec<&'static str> {
         lock(&self.guarded).own.clone()
     }
@@ -74,9 +72,7 @@ impl Security {
     }
 
     /// Checks a caller without a login, at a port that demands none.
-    ///
-    /// # Errors
-    /// If the caller is a stranger, and the node serves none. This leaves a line in the audit log.
+    /// Fails if the caller is a stranger, and the node serves none. This leaves a line in the audit log.
     pub async fn admit(&self, origin: &Origin) -> Result<Relation, Unidentified> {
         let relation = self.plain_access().relation(origin.source).await;
         self.admit_as(origin, relation).map(|()| relation)
@@ -92,9 +88,7 @@ impl Security {
     }
 
     /// [Admits](Self::admit) a caller without a login, whatever the node's TLS requires.
-    ///
-    /// # Errors
-    /// As [`admit`](Self::admit).
+    /// Errors: as [`admit`](Self::admit).
     pub async fn anonymous(self: &Arc<Self>, origin: &Origin) -> Result<Caller, Unidentified> {
         let relation = self.admit(origin).await?;
         Ok(self.anonymous_as(origin, relation).await)
@@ -122,7 +116,6 @@ impl Security {
     /// The caller at the own port of `service`, once that protocol's own rule has let it in: it has
     /// given the service's password, or the port serves everyone as the original system does. It
     /// has all rights to that service, and none to others.
-    #[must_use]
     pub fn client_of(self: &Arc<Self>, service: &'static str, origin: &Origin) -> Caller {
         Caller::client_of(self, origin, service)
     }
@@ -133,7 +126,6 @@ impl Security {
     }
 
     /// Whether the node serves strangers.
-    #[must_use]
     pub fn is_insecure(&self) -> bool {
         let requires_tls = self.has_node_certificate() && self.tls_mode() == Some(Mode::Require);
         self.plain_access().is_insecure() && !requires_tls

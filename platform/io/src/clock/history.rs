@@ -51,7 +51,6 @@ struct Lag {
 pub struct History(Vec<Period>);
 
 /// Milliseconds since 1970, for a stamp whose [age](History::age_ms) decides a deletion.
-#[must_use]
 pub fn stamp_ms() -> u64 {
     let (history, read_at_ms) = &mut *lock(&OWN);
     let (steady_ms, wall_ms) = (super::steady_ms(), super::now_ms());
@@ -63,7 +62,6 @@ pub fn stamp_ms() -> u64 {
 impl History {
     /// The history of this process, from its first call of this function or of [`stamp_ms`], and of
     /// the processes before it if they have a [`StepFile`].
-    #[must_use]
     pub fn now() -> Self {
         let now_ms = stamp_ms();
         let mut history = lock(&OWN).0.clone();
@@ -102,7 +100,6 @@ impl History {
     }
 
     /// The time that has certainly passed since a stamp was made.
-    #[must_use]
     pub fn age_ms(&self, stamp_ms: u64) -> u64 {
         let may_have_made = |period: &&Period| {
             period.last_ms.is_none_or(|last_ms| (period.first_ms..=last_ms).contains(&stamp_ms))
@@ -112,7 +109,6 @@ impl History {
     }
 
     /// The time by the slowest clock, without the steps forward of the last day.
-    #[must_use]
     pub fn settled_ms(&self) -> u64 {
         let is_recent = |period: &&Period| {
             period.last_ms.is_none_or(|last_ms| period.now_ms.saturating_sub(last_ms) < SETTLE_MS)
@@ -159,9 +155,7 @@ pub struct StepFile {
 
 impl StepFile {
     /// Adds the file's steps to this process's [`History`]. Call it once, before the first stamp.
-    ///
-    /// # Errors
-    /// If the file exists, but cannot be read.
+    /// Fails if the file exists, but cannot be read.
     pub fn open(path: PathBuf) -> io::Result<Self> {
         let mut lags: Vec<Lag> = match fs::read(&path) {
             Ok(bytes) => synod_codec::decode(&bytes).map_err(io::Error::other)?,
@@ -181,9 +175,7 @@ impl StepFile {
     }
 
     /// Reads the clock, and writes the file if it has stepped. Blocks in that case.
-    ///
-    /// # Errors
-    /// If the file cannot be written. The next call tries again.
+    /// Fails if the file cannot be written. The next call tries again.
     pub fn update(&mut self) -> io::Result<()> {
         let _ = stamp_ms();
         let own = lock(&OWN).0.clone();

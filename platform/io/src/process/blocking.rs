@@ -43,9 +43,7 @@ pub struct BlockingGroup {
 
 impl BlockingGroup {
     /// Starts `command` as the leader of a new process group.
-    ///
-    /// # Errors
-    /// If the process cannot be started.
+    /// Fails if the process cannot be started.
     pub fn spawn(command: &mut Command) -> io::Result<Self> {
         #[cfg(unix)]
         command.process_group(0);
@@ -53,7 +51,6 @@ impl BlockingGroup {
     }
 
     /// The leader's process id.
-    #[must_use]
     pub fn pid(&self) -> u32 {
         self.leader.id()
     }
@@ -69,9 +66,7 @@ impl BlockingGroup {
     }
 
     /// Whether the leader has exited. It stays unreaped, so that its group can still be killed.
-    ///
-    /// # Errors
-    /// If the leader is already reaped.
+    /// Fails if the leader is already reaped.
     pub fn has_exited(&mut self) -> io::Result<bool> {
         #[cfg(unix)]
         {
@@ -85,9 +80,7 @@ impl BlockingGroup {
     }
 
     /// Kills the group and reaps the leader. A leader that had already exited keeps its own status.
-    ///
-    /// # Errors
-    /// If waiting fails.
+    /// Fails if waiting fails.
     pub fn kill(&mut self) -> io::Result<ExitStatus> {
         #[cfg(unix)]
         self.signal(Signal::KILL);

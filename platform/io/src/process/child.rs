@@ -22,9 +22,7 @@ pub struct Child {
 
 impl Child {
     /// Starts `command` in a new process group. Signals go to this process only.
-    ///
-    /// # Errors
-    /// If the process cannot be started.
+    /// Fails if the process cannot be started.
     pub fn spawn(command: &mut Command) -> io::Result<Self> {
         let process = command.process_group(0).spawn()?;
         let pid = process.id().expect("a new child has not been reaped");
@@ -34,9 +32,7 @@ impl Child {
     /// Like [`Child::spawn`], but signals also reach the descendants in the process group, even
     /// after the child has exited. Drop the value soon after that exit: the id of an empty group
     /// can be reused.
-    ///
-    /// # Errors
-    /// If the process cannot be started.
+    /// Fails if the process cannot be started.
     pub fn spawn_group(command: &mut Command) -> io::Result<Self> {
         let mut child = Self::spawn(command)?;
         child.signals_group = true;
@@ -44,7 +40,6 @@ impl Child {
     }
 
     /// The process id. It stays available after the exit.
-    #[must_use]
     pub fn pid(&self) -> u32 {
         self.pid
     }
@@ -69,34 +64,26 @@ impl Child {
     }
 
     /// Waits for the exit. Safe to cancel and to repeat.
-    ///
-    /// # Errors
-    /// If other code has reaped the process.
+    /// Fails if other code has reaped the process.
     pub async fn wait(&mut self) -> io::Result<ExitStatus> {
         self.process.wait().await
     }
 
     /// The exit status, if the process has exited.
-    ///
-    /// # Errors
-    /// See [`Child::wait`].
+    /// Errors: see [`Child::wait`].
     pub fn try_wait(&mut self) -> io::Result<Option<ExitStatus>> {
         self.process.try_wait()
     }
 
     /// Sends SIGKILL and waits for the exit.
-    ///
-    /// # Errors
-    /// See [`Child::wait`].
+    /// Errors: see [`Child::wait`].
     pub async fn kill(&mut self) -> io::Result<ExitStatus> {
         self.signal(Signal::KILL);
         self.wait().await
     }
 
     /// Sends SIGTERM, then SIGKILL if the process still runs after `grace`. Waits for the exit.
-    ///
-    /// # Errors
-    /// See [`Child::wait`].
+    /// Errors: see [`Child::wait`].
     pub async fn stop(&mut self, grace: Duration) -> io::Result<ExitStatus> {
         self.signal(Signal::TERM);
         match tokio::time::timeout(grace, self.wait()).await {
@@ -106,7 +93,6 @@ impl Child {
     }
 
     /// Moves the process to a background task that reaps it as soon as it exits.
-    #[must_use]
     pub fn monitor(mut self) -> Monitor {
         let (sender, status) = watch::channel(None);
         let shared = Shared { pid: self.pid, status };
@@ -138,13 +124,11 @@ struct Shared {
 
 impl Monitor {
     /// The process id. It stays available after the exit.
-    #[must_use]
     pub fn pid(&self) -> u32 {
         self.0.pid
     }
 
     /// The exit status, if the process has exited.
-    #[must_use]
     pub fn status(&self) -> Option<ExitStatus> {
         *self.0.status.borrow()
     }
@@ -155,9 +139,7 @@ impl Monitor {
     }
 
     /// Waits for the exit. Safe to cancel and to repeat.
-    ///
-    /// # Errors
-    /// If other code has reaped the process, or its runtime has shut down.
+    /// Fails if other code has reaped the process, or its runtime has shut down.
     pub async fn wait(&self) -> io::Result<ExitStatus> {
         self.0.status.clone().wait_for(Option::is_some).await.ok();
         self.status().ok_or_else(|| io::Error::other("the exit status is unknown"))

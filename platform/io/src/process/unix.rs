@@ -11,17 +11,13 @@ use rustix::process::{Pid, Signal, getppid, kill_process, kill_process_group};
 const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Sends a signal to a process.
-///
-/// # Errors
-/// If the process does not exist or belongs to another user.
+/// Fails if the process does not exist or belongs to another user.
 pub fn signal(pid: u32, signal: Signal) -> io::Result<()> {
     Ok(kill_process(to_pid(pid)?, signal)?)
 }
 
 /// Sends a signal to all processes in the group that `leader` started.
-///
-/// # Errors
-/// If the group is empty, or all its processes belong to other users.
+/// Fails if the group is empty, or all its processes belong to other users.
 pub fn signal_group(leader: u32, signal: Signal) -> io::Result<()> {
     Ok(kill_process_group(to_pid(leader)?, signal)?)
 }
@@ -36,9 +32,7 @@ pub(super) fn to_pid(pid: u32) -> io::Result<Pid> {
 /// The parent passes its own pid as `parent`, which reveals an exit before this call. Linux sends
 /// the signal when the *thread* that started this process ends. On other systems a thread watches
 /// the parent, so a stopped process ends only when it continues.
-///
-/// # Errors
-/// If the parent has already exited.
+/// Fails if the parent has already exited.
 pub fn die_with_parent(parent: u32) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
@@ -64,7 +58,6 @@ fn watch_parent(parent: u32) -> io::Result<()> {
 }
 
 /// Whether `program` can be started: as a path if it has a slash, and from `PATH` otherwise.
-#[must_use]
 pub fn is_executable(program: &OsStr) -> bool {
     let is_path = Path::new(program).components().count() > 1;
     let path = std::env::var_os("PATH").filter(|_| !is_path).unwrap_or_default();

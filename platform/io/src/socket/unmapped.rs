@@ -9,7 +9,6 @@ const USUAL_OVERFLOW_UID: u32 = 65_534;
 
 /// Whether the kernel reports this uid also for users that this process's namespace does not map.
 /// Such a uid identifies nobody, even if the namespace has a user with that number.
-#[must_use]
 pub fn is_ambiguous(uid: u32) -> bool {
     static AMBIGUOUS: LazyLock<Option<u32>> = LazyLock::new(|| {
         let is_complete = match read_to_string("/proc/self/uid_map") {

@@ -93,9 +93,7 @@ impl Write for ClientStream {
 
 /// Takes an upgraded connection back from hyper, with the bytes that hyper has read ahead. Works
 /// on both sides: for a [`Client`](super::Client), and for a node's server or [`serve`](super::serve).
-///
-/// # Errors
-/// If the connection was made in another way.
+/// Fails if the connection was made in another way.
 pub fn upgraded(connection: Upgraded) -> io::Result<Framed<Stream>> {
     let (stream, buffer) = match connection.downcast::<ClientStream>() {
         Ok(parts) => (parts.io.0, parts.read_buf),

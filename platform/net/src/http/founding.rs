@@ -14,7 +14,6 @@ const FOUNDING: &str = "synod-founding";
 const RESTORE: &str = "synod-restore";
 
 /// The id of the founding that a request or response names, if any.
-#[must_use]
 pub fn read(headers: &HeaderMap) -> Option<u64> {
     read_id(FOUNDING, headers)
 }
@@ -25,13 +24,11 @@ pub fn write(id: Option<u64>, headers: &mut HeaderMap) {
 }
 
 /// The id of the cluster that a request is meant for, if it names one.
-#[must_use]
 pub fn read_cluster(headers: &HeaderMap) -> Option<u64> {
     read_id(CLUSTER, headers)
 }
 
 /// Whether a request is [part of a restore](Connector::for_restore).
-#[must_use]
 pub fn is_for_restore(headers: &HeaderMap) -> bool {
     headers.contains_key(RESTORE)
 }

@@ -24,21 +24,18 @@ static TOKEN: LazyLock<u128> =
 static PATH_ID: LazyLock<u64> = LazyLock::new(random::u64);
 
 /// The token of this process. Keep it out of logs, files and the arguments of programs.
-#[must_use]
 pub fn token() -> String {
     format!("{:032x}", *TOKEN)
 }
 
 /// The line that offers the page at `url`, which has no query, with a token. Print it only to a
 /// terminal: a pipe may lead to a log that others read, as with `tee` or in a container.
-#[must_use]
 pub fn offer(url: &str, token: &str) -> String {
     let (page, fragment) = url.split_at(url.find('#').unwrap_or(url.len()));
     format!("Under WSL: {page}?token={token}{fragment}")
 }
 
 /// The response to a request that opens a link with this process's token.
-#[must_use]
 pub fn open<B>(request: &Request<B>, source: Source) -> Option<Response<String>> {
     request.uri().query()?.strip_prefix("token=").filter(|shown| is_token(shown))?;
     let page = request.uri().path();

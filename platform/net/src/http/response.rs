@@ -42,28 +42,21 @@ impl Response {
         Self { address: address.into(), inner, read_timeout }
     }
 
-    /// The status code.
-    #[must_use]
     pub fn status(&self) -> StatusCode {
         self.inner.status()
     }
 
-    /// The headers.
-    #[must_use]
     pub fn headers(&self) -> &HeaderMap {
         self.inner.headers()
     }
 
     /// Returns hyper's response, whose body has no timeout. Use it for a stream that may be silent.
-    #[must_use]
     pub fn into_inner(self) -> hyper::Response<Incoming> {
         self.inner
     }
 
     /// Returns the response if its status is 2xx.
-    ///
-    /// # Errors
-    /// Otherwise the result of [`into_error`](Self::into_error).
+    /// Errors: otherwise the result of [`into_error`](Self::into_error).
     pub async fn success(self) -> Result<Self, Error> {
         if self.status().is_success() { Ok(self) } else { Err(self.into_error().await) }
     }
@@ -106,9 +99,7 @@ impl Response {
     }
 
     /// Returns the next part of the body, or `None` at its end.
-    ///
-    /// # Errors
-    /// [`Outcome::Unknown`] if the body breaks off or stalls.
+    /// Fails with [`Outcome::Unknown`] if the body breaks off or stalls.
     pub async fn chunk(&mut self) -> Result<Option<Bytes>, Error> {
         match timeout(self.read_timeout, self.inner.body_mut().frame()).await {
             Ok(Some(Ok(frame))) => Ok(Some(frame.into_data().unwrap_or_default())),
@@ -119,9 +110,7 @@ impl Response {
     }
 
     /// Reads the whole body.
-    ///
-    /// # Errors
-    /// [`Outcome::Unknown`] if the body breaks off, stalls, or is longer than `max_bytes`.
+    /// Fails with [`Outcome::Unknown`] if the body breaks off, stalls, or is longer than `max_bytes`.
     pub async fn bytes(mut self, max_bytes: usize) -> Result<Bytes, Error> {
         let mut body = Vec::new();
         while let Some(chunk) = self.chunk().await? {
@@ -134,9 +123,7 @@ impl Response {
     }
 
     /// Takes over the connection after a [request for an upgrade](super::Request::upgrade).
-    ///
-    /// # Errors
-    /// The result of [`into_error`](Self::into_error) if the status is not 101.
+    /// Errors: the result of [`into_error`](Self::into_error) if the status is not 101.
     pub async fn upgrade(mut self) -> Result<Framed<Stream>, Error> {
         if self.status() != StatusCode::SWITCHING_PROTOCOLS {
             return Err(self.into_error().await);

@@ -10,7 +10,6 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
     require-trusted-types-for 'script'; trusted-types 'none'";
 
 /// The headers for the embedded file `name`: its content type and the page's security policy.
-#[must_use]
 pub fn web_file_headers(name: &str) -> [(HeaderName, &'static str); 4] {
     let content_type = match name.rsplit('.').next() {
         Some("html") => "text/html; charset=utf-8",

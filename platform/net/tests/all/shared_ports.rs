@@ -1,6 +1,6 @@
 //! Connections move between the ports of a node according to their first bytes.
 
-use synod_net::{Arrival, PortProtocol, Port, SharedPorts};
+use synod_net::{Arrival, Port, PortProtocol, SharedPorts};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -69,7 +69,8 @@ async fn http_that_is_bound_to_another_ip_address_stays_private() {
 
 #[tokio::test]
 async fn a_claim_holds_only_at_its_ports() {
-    static CACHE: PortProtocol = PortProtocol { ports: &[Port::Peer], starts: &["SYNCACHE"], except: &[] };
+    static CACHE: PortProtocol =
+        PortProtocol { ports: &[Port::Peer], starts: &["SYNCACHE"], except: &[] };
     let ports = SharedPorts::default();
     let mut cache = ports.register(Port::Claimed(&CACHE), [0, 0, 0, 0].into());
     for (port, start, is_for_cache) in [

@@ -22,7 +22,6 @@ enum PeerState {
 }
 
 impl Peers {
-    /// Records a heartbeat.
     pub(crate) fn record_heartbeat(
         &mut self,
         node: NodeId,

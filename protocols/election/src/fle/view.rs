@@ -35,7 +35,6 @@ impl View {
 
 impl<R: Rules> Fle<R> {
     /// The voters that are known to share this node's vote. Empty unless the node is looking.
-    #[must_use]
     pub fn supporters(&self) -> Vec<NodeId> {
         let Role::Looking(looking) = &self.role else { return Vec::new() };
         looking.voters.iter().filter(|voter| looking.agrees(&self.config, *voter)).collect()

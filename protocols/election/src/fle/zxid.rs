@@ -17,25 +17,21 @@ impl Zxid {
     pub const ZERO: Self = Self(0);
 
     /// The zxid of this epoch and counter. Counter 0 is the epoch itself, before its first write.
-    #[must_use]
     pub const fn new(epoch: u32, counter: u32) -> Self {
         Self((epoch as u64) << 32 | counter as u64)
     }
 
     /// The epoch of the leader that proposed this write.
-    #[must_use]
     pub const fn epoch(self) -> u32 {
         (self.0 >> 32) as u32
     }
 
     /// The write's position within the epoch.
-    #[must_use]
     pub const fn counter(self) -> u32 {
         self.0 as u32
     }
 
     /// The next one of the same epoch; `None` if the epoch has no more: a new one must begin.
-    #[must_use]
     pub const fn next(self) -> Option<Self> {
         match self.counter().checked_add(1) {
             Some(counter) => Some(Self::new(self.epoch(), counter)),
@@ -44,13 +40,11 @@ impl Zxid {
     }
 
     /// Both halves as one number, as ZooKeeper's wire protocol has it.
-    #[must_use]
     pub const fn bits(self) -> u64 {
         self.0
     }
 
     /// The zxid that is this number on ZooKeeper's wire.
-    #[must_use]
     pub const fn from_bits(bits: u64) -> Self {
         Self(bits)
     }

@@ -29,7 +29,6 @@ pub struct Comparison {
 
 impl Comparison {
     /// Whether nothing differs.
-    #[must_use]
     pub fn is_equal(&self) -> bool {
         *self == Self::default()
     }
@@ -38,7 +37,6 @@ impl Comparison {
 impl Tree {
     /// Compares the local rows with another node's digest. The result's `next` has at most
     /// `max_sums` sums, of about 27 bytes each plus a few for the span.
-    #[must_use]
     pub fn compare(&self, theirs: &[(Span, Sum)], max_sums: usize) -> Comparison {
         let mut found = Comparison::default();
         for (span, their_sum) in theirs {
@@ -76,7 +74,6 @@ impl Tree {
 const LEVELS_AT_ONCE: u8 = 2;
 
 /// The places where two lists of rows differ. Both are in order of their places, as [`Span::hashes`] finds them on disk.
-#[must_use]
 pub fn differing(ours: &[(Place, u64)], theirs: &[(Place, u64)]) -> Vec<Place> {
     let (mut ours, mut theirs) = (ours.iter().peekable(), theirs.iter().peekable());
     let mut differing = Vec::new();

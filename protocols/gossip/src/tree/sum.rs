@@ -38,13 +38,11 @@ impl Sum {
     }
 
     /// Whether this is the sum of the empty set.
-    #[must_use]
     pub fn is_zero(self) -> bool {
         self == Self::ZERO
     }
 
     /// The sum of the rows of both sets.
-    #[must_use]
     pub fn plus(self, other: Self) -> Self {
         let [a, b, c] = self.0;
         let [d, e, f] = other.0;
@@ -52,7 +50,6 @@ impl Sum {
     }
 
     /// The sum of this set's rows without those of `other`.
-    #[must_use]
     pub fn minus(self, other: Self) -> Self {
         self.plus(Self(other.0.map(|value| PRIME - value)))
     }

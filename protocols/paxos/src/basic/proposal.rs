@@ -18,7 +18,6 @@ pub struct Value(pub Bytes);
 /// A value proposed in a ballot.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Proposal {
-    /// The ballot of the proposal.
     pub ballot: Ballot,
     /// The proposed value.
     pub value: Value,

@@ -57,7 +57,6 @@ impl View {
 
 impl<R: Rules> Paxos<R> {
     /// The acceptors that have promised the proposer's ballot. Empty outside phase 1.
-    #[must_use]
     pub fn promises(&self) -> Vec<NodeId> {
         let work = self.proposer.as_ref().and_then(|proposer| proposer.work.as_ref());
         match work.map(|work| &work.phase) {

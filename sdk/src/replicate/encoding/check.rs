@@ -6,7 +6,7 @@ use synod_codec::{hash, hash_chained};
 
 use super::Mismatch;
 use super::reader::{Reader, unknown};
-use super::schema::{Note, Member, Schema, Shape, ShapeId, part_named};
+use super::schema::{Member, Note, Schema, Shape, ShapeId, part_named};
 use super::writer::{tag, zigzag};
 
 type Checked = Result<u64, Mismatch>;

@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use synod_engine::Random;
 use synod_io::sync::lock;
 
-use super::schema::{Note, Member, Schema, Shape, ShapeId};
+use super::schema::{Member, Note, Schema, Shape, ShapeId};
 use super::{Mismatch, UNSUPPORTED};
 use filler::{Filler, Stop};
 use probe::{Names, Notes, Probe, Request};
@@ -199,7 +199,9 @@ impl Tracer {
             // Serde lists the aliases of a part next to its name.
             match parts.last_mut().filter(|_| identity.is_some() && identity == previous) {
                 Some(part) => part.names.push((*name).into()),
-                None => parts.push(Member { names: vec![(*name).into()], shape, is_required: false }),
+                None => {
+                    parts.push(Member { names: vec![(*name).into()], shape, is_required: false })
+                }
             }
             previous = identity;
         }

@@ -8,7 +8,7 @@ use std::ptr;
 
 use serde::ser::{self, Serialize};
 
-use super::schema::{NO_SHAPE, Note, Member, Schema, Shape, ShapeId};
+use super::schema::{Member, NO_SHAPE, Note, Schema, Shape, ShapeId};
 use super::{Mismatch, NAMED};
 
 pub(super) mod tag {

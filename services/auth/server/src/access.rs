@@ -21,7 +21,6 @@ use crate::wire::{Access, Listing, key_id, token_id};
 const MAX_VALID_S: u64 = 100 * 365 * 86_400;
 
 /// The name of a holder in lists and messages.
-#[must_use]
 pub fn describe(holder: &Holder) -> String {
     match holder {
         Holder::Member { node, .. } => format!("node-{node}"),

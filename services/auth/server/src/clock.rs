@@ -16,9 +16,7 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(30);
 
 /// Refuses a clock that is certainly wrong. An authority with its date may have expired already,
 /// which would lock everyone out after the correction.
-///
-/// # Errors
-/// If the clock is before the program's build.
+/// Fails if the clock is before the program's build.
 pub fn check() -> io::Result<()> {
     let built_s: Option<u64> =
         option_env!("SOURCE_DATE_EPOCH").and_then(|seconds| seconds.parse().ok());

@@ -48,7 +48,6 @@ pub(crate) struct Issuer<'a> {
 
 impl Folder {
     /// The folder of a node, if its cluster has its own authority.
-    #[must_use]
     pub fn of(node: &Node) -> Option<Self> {
         let ca = &node.tls.as_ref()?.ca;
         let has_roster = fs::read_to_string(ca).ok()?.starts_with(&issuing::with_roster([], []));
@@ -56,7 +55,6 @@ impl Folder {
     }
 
     /// The section `[tls]` for a machine's files in `dir`.
-    #[must_use]
     pub fn settings(dir: &Path) -> TlsSettings {
         let [ca, cert, key] = [TRUST, CERT, KEY].map(|name| dir.join(name));
         TlsSettings { ca, cert: Some(cert), key: Some(key), revoked: None, accept_plain: false }
@@ -146,7 +144,6 @@ impl Folder {
     }
 
     /// The stored addresses.
-    #[must_use]
     pub fn cluster(&self) -> Option<Cluster> {
         Cluster::read(&self.0.join(CLUSTER_FILE)).ok()
     }
@@ -227,7 +224,6 @@ impl Folder {
     }
 
     /// Whether the machine's certificate is past half of its lifetime, or is not from `authority`.
-    #[must_use]
     pub fn is_due(&self, roster: &Roster, authority: &str) -> bool {
         let is_fresh = || {
             let chain = self.read(CERT).ok()??;

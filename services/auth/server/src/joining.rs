@@ -244,7 +244,6 @@ fn rehearse(rights: &Rights, command: &TrustCommand) -> Result<(), Refusal> {
 }
 
 /// The host of an address, in the one spelling by which hosts are compared.
-#[must_use]
 pub fn canonical_host(address: &str) -> String {
     let host = address::host(address).trim_end_matches('.').to_lowercase();
     host.parse::<std::net::IpAddr>().map_or(host, |ip| ip.to_string())

@@ -20,13 +20,11 @@ pub struct Published {
 
 impl Published {
     /// Subscribes to the rights. The value is `None` until the node has caught up.
-    #[must_use]
     pub fn shown(&self) -> watch::Receiver<Option<Rights>> {
         self.shown.subscribe()
     }
 
     /// Subscribes to whether access to keys needs a user.
-    #[must_use]
     pub fn enforced(&self) -> watch::Receiver<bool> {
         self.enforced.subscribe()
     }

@@ -10,7 +10,6 @@ const MIN_PASSWORD_CHARS: usize = 8;
 const MAX_PASSWORD_BYTES: usize = 1_024;
 
 /// Returns bytes from the system's random number generator.
-#[must_use]
 pub fn random<const BYTES: usize>() -> [u8; BYTES] {
     let mut bytes = [0; BYTES];
     synod_io::random::fill(&mut bytes);
@@ -18,7 +17,6 @@ pub fn random<const BYTES: usize>() -> [u8; BYTES] {
 }
 
 /// The reason why a new password is not acceptable, if there is one.
-#[must_use]
 pub fn objection_to(password: &str) -> Option<String> {
     let is_acceptable =
         password.chars().count() >= MIN_PASSWORD_CHARS && password.len() <= MAX_PASSWORD_BYTES;
@@ -30,13 +28,11 @@ pub fn objection_to(password: &str) -> Option<String> {
 }
 
 /// Hashes a new password with a random salt. Takes some tens of milliseconds.
-#[must_use]
 pub fn keep(password: &str) -> Password {
     salted(password, random())
 }
 
 /// Whether `password` matches the hash `kept`. Takes as long as hashing.
-#[must_use]
 pub(crate) fn is_password(kept: Password, password: &str) -> bool {
     // The timing of these comparisons reveals nothing without the salt.
     match kept {
@@ -64,13 +60,11 @@ fn salted(password: &str, salt: [u8; 16]) -> Password {
 }
 
 /// A new token.
-#[must_use]
 pub fn token() -> String {
     format!("{TOKEN_PREFIX}{}", hex::encode(random::<24>()))
 }
 
 /// Hashes a token for storage. Tokens are long and random, so a fast hash suffices.
-#[must_use]
 pub fn digest_of(token: &str) -> Digest {
     digest(&SHA256, token.as_bytes()).as_ref().try_into().expect("SHA-256 has 32 bytes")
 }

@@ -17,13 +17,11 @@ use crate::secrets::digest_of;
 pub const TASK_SETTINGS: &str = "tasks.toml";
 
 /// The name of a public key in lists and files.
-#[must_use]
 pub fn key_id(public_key: &str) -> String {
     token_id(&digest_of(public_key))
 }
 
 /// The name of a token, which reveals too little of its hash to be of use.
-#[must_use]
 pub fn token_id(digest: &Digest) -> String {
     hex::encode(&digest[..6])
 }
@@ -40,7 +38,6 @@ pub struct Hello {
 impl Hello {
     /// Shows that the server knows a token's hash. A removed member has the authority's key, but no
     /// hash of a token that is still valid.
-    #[must_use]
     pub fn sign(token: &Digest, introduction: &str) -> String {
         let key = hmac::Key::new(hmac::HMAC_SHA256, token);
         hex::encode(hmac::sign(&key, introduction.as_bytes()).as_ref())

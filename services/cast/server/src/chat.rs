@@ -124,9 +124,7 @@ enum ChatMessage {
 impl Chat {
     /// Joins a chat. The group name in `config` gets a prefix, which separates chats from other
     /// groups.
-    ///
-    /// # Errors
-    /// [`Error`], if the group cannot be joined.
+    /// Fails with [`Error`], if the group cannot be joined.
     pub fn join(order: Order, mut config: Config, options: &JoinOptions) -> Result<Self, Error> {
         config.name = format!("chat {order} {}", config.name);
         config.past_messages = PAST_LINES;
@@ -154,7 +152,6 @@ impl Chat {
 
     /// Whether all lines have been handed to the group. If not, the caller should wait before
     /// adding more.
-    #[must_use]
     pub fn has_room(&self) -> bool {
         self.lines.is_empty()
     }
@@ -177,9 +174,7 @@ impl Chat {
     }
 
     /// The next event to display, or `None` once this process has left.
-    ///
-    /// # Errors
-    /// [`Error`]: this process is no longer a member.
+    /// Fails with [`Error`]: this process is no longer a member.
     pub async fn next(&mut self) -> Result<Option<Shown>, Error> {
         loop {
             match self.next_update().await? {
@@ -191,9 +186,7 @@ impl Chat {
     }
 
     /// Like [`next`](Self::next), but also reports missed lines.
-    ///
-    /// # Errors
-    /// [`Error`]: this process is no longer a member.
+    /// Fails with [`Error`]: this process is no longer a member.
     pub async fn next_update(&mut self) -> Result<Option<Update>, Error> {
         loop {
             let deadline = self.search.deadline();
@@ -231,20 +224,17 @@ impl Chat {
     }
 
     /// The number of lines that were sent since this process joined and that it will never receive.
-    #[must_use]
     pub(crate) fn missed_lines(&self) -> u64 {
         self.group.missed().values().sum()
     }
 
     /// Whether other processes answered but could never be joined, so that the lines of this one
     /// were delivered to no other process.
-    #[must_use]
     pub fn is_cut_off(&self) -> bool {
         matches!(self.search, Search::Failed)
     }
 
     /// The last process that was ignored because of its key. See [`Group::key_mismatch`].
-    #[must_use]
     pub fn key_mismatch(&self) -> Option<Mismatch> {
         self.group.key_mismatch()
     }
@@ -307,7 +297,6 @@ impl Chat {
     }
 
     /// The statistics and order check so far.
-    #[must_use]
     pub fn report(&self) -> Report {
         let broken = self.checker.broken.clone().or_else(|| {
             let lines = self.missed_lines();

@@ -236,7 +236,6 @@ impl RunningCommand {
 
 impl Ended {
     /// Whether the command exited without being asked to.
-    #[must_use]
     pub(crate) fn is_by_itself(self) -> bool {
         matches!(self, Self::ByItself(_))
     }

@@ -48,9 +48,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A path that starts the running program again. On Linux it still works after an upgrade has
 /// removed or replaced the program's file.
-///
-/// # Errors
-/// If the system does not reveal the program's path.
+/// Fails if the system does not reveal the program's path.
 pub fn this_program() -> std::io::Result<PathBuf> {
     synod_io::process::running_image()
 }
@@ -78,9 +76,7 @@ pub(crate) fn arguments(
 /// Linux kills this process if it has not stopped the command by the deadline.
 ///
 /// The watchdog also holds `addresses`, each on its interface. With an address, `words` may be empty.
-///
-/// # Errors
-/// If an address cannot be taken, or the command cannot be started.
+/// Fails if an address cannot be taken, or the command cannot be started.
 pub async fn watch(
     until_ns: u64,
     stop_ms: u64,

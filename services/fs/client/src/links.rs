@@ -308,9 +308,7 @@ impl Links {
     }
 
     /// Reads from whichever holders have the bytes intact.
-    ///
-    /// # Errors
-    /// A fault that [needs a copy](Fault::needs_copy) only if every holder has answered with one.
+    /// Errors: a fault that [needs a copy](Fault::needs_copy) only if every holder has answered with one.
     pub async fn read(&self, chunk: &Chunk, range: Range<u32>) -> Result<Bytes, Fault> {
         self.read_within(None, chunk, range).await
     }

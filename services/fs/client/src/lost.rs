@@ -14,9 +14,7 @@ use crate::{Client, Error, File, Links, Path, Refusal};
 impl Links {
     /// The ranges of a chunk that none of its holders has intact, in order. `path` is that of the
     /// chunk's file, for the permission check.
-    ///
-    /// # Errors
-    /// Fails if a holder that might have such a range does not answer.
+    /// Errors: fails if a holder that might have such a range does not answer.
     pub async fn lost_ranges(
         &self,
         path: Option<&Path>,
@@ -78,7 +76,6 @@ pub struct LossDetector {
 
 impl LossDetector {
     /// A detector for files that are read through `client`.
-    #[must_use]
     pub fn new(client: &Client) -> Self {
         Self { client: client.clone(), down: Mutex::default() }
     }

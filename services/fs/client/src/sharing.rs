@@ -9,7 +9,6 @@ pub const KEY_PREFIX: &str = "link:";
 
 /// The secret of a user's key, from the user's own key and password hash, and from the `secret_key` in
 /// the node's file. `None` if there is neither a password nor that setting.
-#[must_use]
 pub fn secret(
     user: &str,
     own_key: impl Serialize,

@@ -18,7 +18,6 @@ const IN_QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b
 const IN_PATH: &AsciiSet = &IN_QUERY.remove(b'/');
 
 /// Escapes a path or a key as S3 does.
-#[must_use]
 pub fn escape_path(path: &str) -> String {
     utf8_percent_encode(path, IN_PATH).collect()
 }
@@ -54,7 +53,6 @@ impl CanonicalRequest<'_> {
 
 /// The key, time and scope of a signature.
 pub struct Signer {
-    /// The id of the key.
     pub access_key: String,
     /// The time, such as `20270105T190000Z`.
     pub time: String,
@@ -64,7 +62,6 @@ pub struct Signer {
 
 impl Signer {
     /// A signer for the time `now`, since 1970.
-    #[must_use]
     pub fn new(access_key: &str, now: Duration) -> Self {
         let time = synod_io::clock::format(now).replace(['-', ':'], "");
         let scope = [&time[..8], REGION, "s3", "aws4_request"].map(String::from);
@@ -72,13 +69,11 @@ impl Signer {
     }
 
     /// The value of the field `Credential`.
-    #[must_use]
     pub fn credential(&self) -> String {
         format!("{}/{}", self.access_key, self.scope.join("/"))
     }
 
     /// The value of the field `Signature`.
-    #[must_use]
     pub fn sign(&self, request: &CanonicalRequest<'_>, secret: &str) -> String {
         let CanonicalRequest { method, path, query, headers, payload } = request;
         let headers = headers.iter().map(|(name, value)| format!("{name}:{value}\n"));
@@ -97,7 +92,6 @@ impl Signer {
     }
 
     /// The value of the header `Authorization`.
-    #[must_use]
     pub fn authorization(&self, request: &CanonicalRequest<'_>, secret: &str) -> String {
         format!(
             "{ALGORITHM} Credential={}, SignedHeaders={}, Signature={}",

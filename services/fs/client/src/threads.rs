@@ -40,9 +40,7 @@ impl Default for Threads {
 
 impl Threads {
     /// Runs `work` once a thread is free.
-    ///
-    /// # Errors
-    /// If `work` panics.
+    /// Fails if `work` panics.
     pub async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,

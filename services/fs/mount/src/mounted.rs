@@ -134,7 +134,6 @@ impl Mounted {
     }
 
     /// Whether the cluster has answered since the start. Until then, all calls wait.
-    #[must_use]
     pub fn has_connected(&self) -> bool {
         self.mount.get().is_some()
     }
@@ -149,9 +148,7 @@ impl Mounted {
 
     /// Unmounts the file system, even if it is in use, and writes back the buffered changes.
     /// Programs that still have files open get errors once this process has ended.
-    ///
-    /// # Errors
-    /// If the directory is still mounted, or changes are lost.
+    /// Fails if the directory is still mounted, or changes are lost.
     pub async fn unmount(self) -> io::Result<()> {
         if let Some(mount) = self.mount.get() {
             mount.writer.stop_buffering();

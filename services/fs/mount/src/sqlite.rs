@@ -42,9 +42,7 @@ impl Node {
 
 impl Mount {
     /// Claims the database, if a connection begins with this test or request of a `lock`.
-    ///
-    /// # Errors
-    /// `EBUSY` if another mount has the database. SQLite reports that as an I/O error.
+    /// Errors: `EBUSY` if another mount has the database. SQLite reports that as an I/O error.
     pub(crate) async fn claim_database(
         &self,
         node: &Node,

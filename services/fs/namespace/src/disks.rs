@@ -25,7 +25,6 @@ pub(crate) const DISK_IDS: RangeInclusive<u64> = 1_000_001..=1_999_999;
 const MAX_NAME_BYTES: usize = 261;
 
 /// Whether the id is in the range of disks. Clients use this, since they lack the master's table.
-#[must_use]
 pub fn is_disk(id: NodeId) -> bool {
     DISK_IDS.contains(&id.0)
 }
@@ -43,7 +42,6 @@ pub struct Profile {
 
 impl Server {
     /// The word with which commands and the console describe the server.
-    #[must_use]
     pub fn state(&self, lifecycle: Option<DiskState>) -> &'static str {
         match lifecycle {
             Some(DiskState::Removed) => "removed",
@@ -58,7 +56,6 @@ impl Server {
 
 impl Profile {
     /// The profile of a server on this host.
-    #[must_use]
     pub fn new(host: &str, capacity_bytes: u64) -> Self {
         Self { host: host.into(), capacity_bytes }
     }
@@ -176,7 +173,6 @@ pub struct Kept {
 
 impl Kept {
     /// An amount with these fields.
-    #[must_use]
     pub fn new(chunks: u64, bytes: u64) -> Self {
         Self { chunks, bytes }
     }
@@ -202,7 +198,6 @@ pub struct Report {
 
 impl Report {
     /// A report with these fields, and no revocations.
-    #[must_use]
     pub fn new(
         id: NodeId,
         heartbeat: Heartbeat,
@@ -275,7 +270,6 @@ pub struct Totals {
 
 impl Space {
     /// The sums over all servers.
-    #[must_use]
     pub fn totals(&self) -> Totals {
         let mut totals = Totals::default();
         for space in self.servers.values() {
@@ -296,7 +290,6 @@ impl Space {
     }
 
     /// The space for files with this number of copies.
-    #[must_use]
     pub fn room(&self, copies: u8) -> Room {
         let active = self.servers.values().filter(|space| space.state != DiskState::Removed);
         let copies = u64::from(copies).clamp(1, active.count().max(1) as u64);
@@ -332,7 +325,6 @@ pub struct Check {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct DamagedFile {
-    /// The file's path.
     pub path: String,
     /// The number of its chunks.
     pub chunks: u64,

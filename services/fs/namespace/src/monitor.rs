@@ -28,7 +28,6 @@ const FORGET_MS: u64 = 1_000;
 pub(crate) struct Monitor {
     /// The roster in these reports includes the disks.
     pub(crate) reports: Reports,
-    /// The roster of the members.
     members: Option<Roster>,
     processes: BTreeMap<NodeId, Process>,
     /// The time at which this leader first saw each disk's planned restart.

@@ -58,7 +58,6 @@ impl Amount {
     pub(crate) const FILE: Self = Self { bytes: 0, files: 1 };
 
     /// The value of the attribute [`QUOTA`] for this limit.
-    #[must_use]
     pub fn encode(self) -> Bytes {
         let mut bytes = Vec::new();
         synod_codec::encode(&self, &mut bytes);
@@ -104,7 +103,6 @@ impl Room {
     }
 
     /// The space that is left if the bytes of `other` are a limit too.
-    #[must_use]
     pub fn within(mut self, other: Self) -> Self {
         self.total.bytes = self.total.bytes.min(other.total.bytes);
         self.available.bytes = self.available.bytes.min(other.available.bytes);

@@ -212,13 +212,11 @@ impl Namespace {
     }
 
     /// The current state of a chunk, unless no file has it.
-    #[must_use]
     pub fn chunk(&self, handle: Handle) -> Option<Chunk> {
         self.chunks.get(handle).map(|chunk| self.locate(handle, chunk))
     }
 
     /// The contents of a chunk, if the master has them in this state.
-    #[must_use]
     pub fn logged(&self, handle: Handle, stamp: Stamp) -> Option<Bytes> {
         let logged = self.chunks.logged().contents(handle)?;
         (self.chunks[handle].stamp == stamp).then(|| logged.clone())
@@ -226,7 +224,6 @@ impl Namespace {
 
     /// The reads that give this range of a composite chunk, if the chunk is one in this state. Bytes
     /// beyond them are zeros.
-    #[must_use]
     pub fn composite_reads(
         &self,
         handle: Handle,
@@ -242,19 +239,16 @@ impl Namespace {
     }
 
     /// Whether some holder of this chunk is up.
-    #[must_use]
     pub fn is_reachable(&self, chunk: &Chunk) -> bool {
         chunk.holders.iter().any(|holder| self.servers.is_up(*holder))
     }
 
     /// Whether a replica with this handle comes from a history that the master does not have.
-    #[must_use]
     pub fn is_unaccounted(&self, handle: Handle) -> bool {
         self.chunks.handles().is_unaccounted(handle)
     }
 
     /// The chunks that `server` holds.
-    #[must_use]
     pub fn load(&self, server: NodeId) -> Load {
         self.chunks.held().load(server)
     }
@@ -265,43 +259,36 @@ impl Namespace {
     }
 
     /// Whether this server is known, so that it may hold chunks even if it is no member any more.
-    #[must_use]
     pub fn has_server(&self, server: NodeId) -> bool {
         self.servers.contains(server)
     }
 
     /// The state of a disk; `None` if the id is not that of a disk.
-    #[must_use]
     pub fn disk_state(&self, id: NodeId) -> Option<DiskState> {
         self.servers.disk_state(id)
     }
 
     /// The number of files and directories, including those in the trash.
-    #[must_use]
     pub fn inode_count(&self) -> usize {
         self.tree.inode_count()
     }
 
     /// The number of chunks.
-    #[must_use]
     pub fn chunk_count(&self) -> usize {
         self.chunks.len()
     }
 
     /// The number of multipart uploads that have not ended.
-    #[must_use]
     pub fn upload_count(&self) -> usize {
         self.objects.upload_count()
     }
 
     /// The file or directory at a path.
-    #[must_use]
     pub fn find(&self, path: &Path) -> Option<InodeId> {
         self.tree.find(path)
     }
 
     /// The paths that an inode has, or had when it was deleted. Permissions apply to these.
-    #[must_use]
     pub fn paths_of(&self, id: InodeId) -> Vec<Path> {
         let former = |id: InodeId| {
             if id == ROOT { Some(Path::root()) } else { self.trash.former_path(id).cloned() }
@@ -322,7 +309,6 @@ impl Namespace {
 
     /// The status of what a deletion has moved to the trash, and the milliseconds for which the file
     /// system has run since.
-    #[must_use]
     pub fn deletion(&self, number: u64) -> Option<(Status, u64)> {
         let trashed = self.trash.get(number)?;
         Some((self.tree.status(trashed.root), self.context.uptime_ms() - trashed.uptime_ms))
@@ -330,7 +316,6 @@ impl Namespace {
 
     /// The paths of the files that have a public ACL of their own. Examines only the newest `max`
     /// inodes with such an ACL, and also returns the number of the others.
-    #[must_use]
     pub fn published_files(&self, max: usize) -> (Vec<Path>, usize) {
         let (newest, others) = self.tree.published(max);
         let files = newest.filter(|id| !self.tree[*id].is_directory());

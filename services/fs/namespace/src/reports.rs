@@ -56,19 +56,16 @@ pub struct Reports {
 impl Reports {
     /// Adds the results of reading the [damaged chunks](crate::Namespace::damaged_chunks). Only the files
     /// with bytes in these ranges are then reported as lost to damage.
-    #[must_use]
     pub fn with_losses(self, losses: Arc<Losses>) -> Self {
         Self { losses: Some(losses), ..self }
     }
 
     /// Counts all bytes of a damaged chunk as lost, unless the losses have a result for it.
-    #[must_use]
     pub fn counting_unread(self, counts_unread: bool) -> Self {
         Self { counts_unread, ..self }
     }
 
     /// Whether a damaged chunk counts as readable only because nobody has read it yet.
-    #[must_use]
     pub fn awaits_reading(&self, handle: Handle) -> bool {
         !self.counts_unread && self.is_unread(handle)
     }

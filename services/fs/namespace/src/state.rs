@@ -64,7 +64,6 @@ pub struct Namespace {
 
 impl Namespace {
     /// An empty file system.
-    #[must_use]
     pub fn new(policy: Policy) -> Self {
         Self { policy, ..Self::default() }
     }

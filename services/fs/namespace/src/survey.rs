@@ -102,7 +102,6 @@ impl Namespace {
     }
 
     /// Finds the chunks that lack copies, and their files.
-    #[must_use]
     pub fn survey(&self, reports: &Reports) -> Survey {
         let (mut lost, mut short) = (BTreeSet::new(), BTreeSet::new());
         let staying = self.servers.staying().count().max(1);
@@ -128,7 +127,6 @@ impl Namespace {
 
     /// The chunks of which every copy on a running server is damaged, stale or missing. Each names
     /// only those servers as its holders.
-    #[must_use]
     pub fn damaged_chunks(&self, reports: &Reports) -> Vec<Chunk> {
         let reported: BTreeSet<_> = reports.damaged.values().flatten().copied().collect();
         let damaged = reported.into_iter().filter_map(|handle| {
@@ -146,7 +144,6 @@ impl Namespace {
 
     /// A server on whose copy a chunk depends, and which may have stopped, or have damage that it has
     /// not reported yet. Until that is known, a lost chunk can look under-replicated or healthy.
-    #[must_use]
     pub fn unconfirmed_holder(&self, reports: &Reports) -> Option<NodeId> {
         let up = self.servers.up().map(|(id, _)| id);
         // A server with a hung disk must not withhold the answer for ever.
@@ -165,13 +162,11 @@ impl Namespace {
 
     /// Reports what depends on `server`. Returns `None` while it is unclear whether another server
     /// is running, or still has its copies.
-    #[must_use]
     pub fn drain(&self, reports: &Reports, server: NodeId) -> Option<Drain> {
         self.departure(reports, &BTreeSet::from([server]))
     }
 
     /// Like [`Self::drain`], for servers that leave together.
-    #[must_use]
     pub fn departure(&self, reports: &Reports, leaving: &BTreeSet<NodeId>) -> Option<Drain> {
         let mut running = BTreeSet::new();
         for &id in
@@ -227,7 +222,6 @@ impl Namespace {
     }
 
     /// The bytes that `server` would free if the trash were emptied.
-    #[must_use]
     pub fn trashed_bytes(&self, server: NodeId) -> u64 {
         let mut references = BTreeMap::<Handle, u32>::new();
         let files = self.trash.iter().flat_map(|(_, trashed)| self.tree.subtree(trashed.root));
@@ -244,9 +238,7 @@ impl Namespace {
     }
 
     /// Lists the files at or below `path` that lack copies, without the first `skip` of them.
-    ///
-    /// # Errors
-    /// Fails if the path does not exist.
+    /// Errors: fails if the path does not exist.
     pub fn check(&self, reports: &Reports, path: &Path, skip: u64) -> Result<Check, Error> {
         let (mut check, mut page_bytes) = (Check::default(), 0);
         let staying = self.servers.staying().count().max(1);

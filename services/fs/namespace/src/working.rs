@@ -31,13 +31,11 @@ pub(crate) fn is_working_name(name: &str) -> bool {
 }
 
 /// Whether this is the name of a draft of WebHDFS.
-#[must_use]
 pub fn is_upload_name(name: &str) -> bool {
     name.starts_with(UPLOAD_PREFIX) && is_working_name(name)
 }
 
 /// Whether any segment of this key is the name of a working file.
-#[must_use]
 pub fn is_reserved_key(key: &str) -> bool {
     key.split('/').any(is_working_name)
 }

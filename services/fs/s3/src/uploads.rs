@@ -6,7 +6,7 @@ use s3s::dto::{self, ChecksumAlgorithm, CompletedPart, ETag, Initiator};
 use s3s::{S3ErrorCode, S3Result, s3_error};
 use synod_fs_client::inode::InodeError;
 use synod_fs_client::objects::{
-    ACL, Attributes, Body, ETAG, Key, ObjectAnswer, ObjectOp, ObjectQuery, StoredPart, SOURCE_MODE,
+    ACL, Attributes, Body, ETAG, Key, ObjectAnswer, ObjectOp, ObjectQuery, SOURCE_MODE, StoredPart,
     Upload,
 };
 use synod_rights::Kind;
@@ -278,8 +278,9 @@ impl Gateway {
             return Err(s3_error!(InvalidRequest, "the parts do not have the stated size"));
         }
 
-        let value =
-            |part: &StoredPart| Sums::of(&part.attributes).whole.map(|sum| sum.value).unwrap_or_default();
+        let value = |part: &StoredPart| {
+            Sums::of(&part.attributes).whole.map(|sum| sum.value).unwrap_or_default()
+        };
         let values = Vec::from_iter(parts.iter().map(|part| (part.size, value(part))));
         let whole = Sums::of(&attributes).whole.map(|planned| planned.join(&values));
         if !claimed!(input)

@@ -16,7 +16,7 @@ use futures_util::FutureExt;
 use futures_util::future::OptionFuture;
 use hyper::upgrade::Upgraded;
 use synod_fs_client::wire::{
-    Connection, Declined, HELLO, IDLE, PROTOCOL, Request, TIMEOUT, Authorization, Welcome, within,
+    Authorization, Connection, Declined, HELLO, IDLE, PROTOCOL, Request, TIMEOUT, Welcome, within,
 };
 use synod_fs_namespace::chunks::{Fault, Handle, MAX_PIECE_BYTES, Stamp, WriteError};
 use synod_fs_namespace::disks::DiskQuery;

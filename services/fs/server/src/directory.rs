@@ -119,7 +119,6 @@ fn path_in(dir: &Path, handle: Handle) -> PathBuf {
 }
 
 /// The file of a chunk in `dir`, and the ranges of it that hold the chunk's state. For fault injection.
-#[must_use]
 pub fn live_bytes(dir: &Path, chunk: &Chunk) -> (PathBuf, Vec<Range<usize>>) {
     let path = path_in(dir, chunk.handle);
     let replica = File::open(&path).ok().and_then(|file| Replica::open(ChunkFile(file)).ok());

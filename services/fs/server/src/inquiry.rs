@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use synod_engine::NodeId;
-use synod_fs_client::wire::{Action, Declined, Inquiry, Presented, Authorization};
+use synod_fs_client::wire::{Action, Authorization, Declined, Inquiry, Presented};
 use synod_http::{Caller, Origin, Unidentified};
 use synod_io::socket::own_uid;
 use synod_io::sync::lock;

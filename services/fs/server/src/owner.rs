@@ -115,7 +115,11 @@ mod tests {
             fs::write(dir.join(FILE), damaged).unwrap();
             let is_foreign =
                 Owner::read(dir).unwrap().is_some_and(|found| found.cluster != owner.cluster);
-            assert_eq!(owner.claim(dir, dir).unwrap() == Ownership::Unproven, is_foreign, "bit {bit}");
+            assert_eq!(
+                owner.claim(dir, dir).unwrap() == Ownership::Unproven,
+                is_foreign,
+                "bit {bit}"
+            );
             owner.write(dir).unwrap();
             assert_eq!(fs::read(dir.join(FILE)).unwrap(), text, "bit {bit}");
         }

@@ -8,7 +8,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use synod_fs_client::wire::{Request, Authorization};
+use synod_fs_client::wire::{Authorization, Request};
 use synod_fs_namespace::disks::DiskQuery;
 use synod_fs_namespace::inode::{InodeQuery, Name, Op, ReservationId, Right};
 use synod_fs_namespace::{Change, Command, InodeId, Namespace, Path, Query};
@@ -23,7 +23,10 @@ pub(crate) const FS: &str = "fs";
 type Locate<'a> = &'a dyn Fn(InodeId) -> Path;
 
 pub(crate) fn verdict(check: Result<(), Denial>) -> Authorization {
-    check.map_or_else(|denial| Authorization::Denied(denial.to_string()), |()| Authorization::Allowed)
+    check.map_or_else(
+        |denial| Authorization::Denied(denial.to_string()),
+        |()| Authorization::Allowed,
+    )
 }
 
 fn has_all(caller: &Caller, kind: Kind) -> bool {

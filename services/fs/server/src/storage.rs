@@ -87,9 +87,7 @@ pub enum StorageError {
 
 impl StorageOptions {
     /// Checks the options without looking at the network or at the contents of a disk.
-    ///
-    /// # Errors
-    /// [`StorageError::Options`].
+    /// Fails with [`StorageError::Options`].
     pub fn check(&self) -> Result<(), StorageError> {
         let invalid = |why: String| Err(StorageError::Options(why));
         if !(1..=MAX_DISKS).contains(&self.disks.len()) {
@@ -150,9 +148,7 @@ pub struct StorageNode {
 impl StorageNode {
     /// Checks that `dir` could be a disk, and returns the line of its file `owner` if it has one.
     /// Changes nothing.
-    ///
-    /// # Errors
-    /// A message for the operator, if the directory is missing or cannot be written.
+    /// The error is a message for the operator, if the directory is missing or cannot be written.
     pub fn inspect(dir: &Path) -> Result<Option<String>, String> {
         let owner = require_writable(dir).and_then(|()| Owner::read(dir));
         let owner = owner.map_err(|error| format!("{}: {error}", dir.display()))?;
@@ -160,9 +156,7 @@ impl StorageNode {
     }
 
     /// Starts a thread for each disk. The disks wait for their volumes and for the cluster.
-    ///
-    /// # Errors
-    /// If the options are invalid, or a port is taken.
+    /// Fails if the options are invalid, or a port is taken.
     pub fn start(options: StorageOptions) -> Result<Self, StorageError> {
         options.check()?;
         let disks = options.disks.len();
@@ -193,9 +187,7 @@ impl StorageNode {
 
     /// Serves until `stop` completes or all disks have ended. Before it stops, it reports to the
     /// master that the disks are restarting, so that their chunks stay.
-    ///
-    /// # Errors
-    /// [`StorageError::Disks`] if all disks have ended, and not all of them by their removal.
+    /// Fails with [`StorageError::Disks`] if all disks have ended, and not all of them by their removal.
     pub async fn run(mut self, stop: impl Future<Output = ()>) -> Result<(), StorageError> {
         let all_ended = async {
             let mut failures = Vec::new();

@@ -28,7 +28,7 @@ use crate::damage::{self, DamageLog};
 use crate::directory::ChunkDirectory;
 use crate::founding::{self, Provenance};
 use crate::journal::{self, JournalFile};
-use crate::owner::{self, Ownership, Owner};
+use crate::owner::{self, Owner, Ownership};
 use crate::space::{Allowance, HEADER_BYTES, Space};
 
 /// The reserve of a store that is given neither the node's nor one in `fs.toml`.
@@ -93,9 +93,7 @@ impl synod_fs_client::LocalReplicas for Store {
 
 impl Store {
     /// Opens the chunk directory, or creates it, and makes it private to its owner.
-    ///
-    /// # Errors
-    /// A message for the operator, if it cannot be used or holds the chunks of another cluster.
+    /// The error is a message for the operator, if it cannot be used or holds the chunks of another cluster.
     pub(crate) fn open(config: &Config, cluster: ClusterId, node: NodeId) -> Result<Self, String> {
         Self::load(config, Owner { cluster, node })
             .map_err(|error| format!("{}: {error}", config.dir.display()))

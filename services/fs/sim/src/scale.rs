@@ -48,7 +48,6 @@ struct Cluster {
 ///
 /// # Panics
 /// If the repair is not done after a day of virtual time.
-#[must_use]
 pub fn repair_lost_disk(disks: u32, chunks: u32) -> RepairTime {
     let mut cluster = Cluster::new(disks);
     cluster.write(chunks);

@@ -78,7 +78,6 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 type Cluster = Sim<Raft, MasterNode, Unchecked, Environment>;
 
 /// The run of the plan's seed, with the given rules disabled.
-#[must_use]
 pub fn run(plan: Plan, rules: Without) -> Run {
     let snapshot_every = Random::new(plan.seed).between(20, 110);
     let options =

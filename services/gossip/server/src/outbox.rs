@@ -29,9 +29,7 @@ impl Outbox {
     }
 
     /// Sends while there is room, and reports each datagram that is refused to `unsent`.
-    ///
-    /// # Errors
-    /// [`io::ErrorKind::WouldBlock`] if datagrams remain.
+    /// Fails with [`io::ErrorKind::WouldBlock`] if datagrams remain.
     pub(crate) fn send(
         &mut self,
         socket: &Socket,

@@ -207,7 +207,6 @@ fn value(typed: &str) -> Result<Bytes, Infallible> {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Keys {
     One(String),
-    /// All keys with this prefix.
     Prefix(String),
 }
 

@@ -41,7 +41,6 @@ mod settings;
 mod tls;
 
 /// Runs a member, if this process was started through a link called `etcd`.
-#[must_use]
 pub fn intercept(program: &Program) -> Option<ExitCode> {
     std::env::args_os().next().filter(|name| Path::new(name).ends_with("etcd"))?;
     Some(run(program).inspect_err(Failure::report).unwrap_or_else(|failure| failure.exit).into())

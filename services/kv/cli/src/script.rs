@@ -37,9 +37,7 @@ mod nested;
 pub(crate) use nested::{parse_lease, parse_nested};
 
 /// Parses the transaction in `text`.
-///
-/// # Errors
-/// [`Mistake`] if the syntax is invalid.
+/// Fails with [`Mistake`] if the syntax is invalid.
 pub(crate) fn parse(text: &str) -> Result<Txn, Mistake> {
     let mut txn = Txn::default();
     let mut section = None;

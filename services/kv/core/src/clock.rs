@@ -144,7 +144,6 @@ fn tick(elapsed: Duration) -> Bytes {
 }
 
 /// Encodes a command for the log.
-#[must_use]
 pub fn encode_command(command: &Command) -> Bytes {
     let mut bytes = Vec::new();
     synod_codec::encode(command, &mut bytes);

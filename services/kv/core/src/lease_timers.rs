@@ -82,7 +82,6 @@ pub struct LeaseTimers {
 
 impl LeaseTimers {
     /// Creates the timers of a node that has started to lead in `epoch`.
-    #[must_use]
     pub fn new(epoch: Epoch) -> Self {
         Self {
             epoch,
@@ -178,7 +177,6 @@ impl LeaseTimers {
 
     /// The time at which [`due`](Self::due) must be called. It may be in the past. `None` while
     /// there is nothing to time.
-    #[must_use]
     pub fn next(&self) -> Option<Instant> {
         self.next
     }

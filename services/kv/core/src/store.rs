@@ -35,13 +35,11 @@ pub struct Store {
 
 impl Store {
     /// An empty store.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
     /// An empty store at the feature level of the requests in [`mvcc`], for tests and simulations.
-    #[must_use]
     pub fn upgraded() -> Self {
         let mut store = Self::default();
         store.cluster_mut().level = mvcc::LEVEL;
@@ -49,13 +47,11 @@ impl Store {
     }
 
     /// Disables rules, for simulations and tests. Stores restored from this one inherit them.
-    #[must_use]
     pub fn with_rules(self, rules: Without) -> Self {
         Self { rules, ..self }
     }
 
     /// The state of the whole cluster. Clients see none of it among the keys.
-    #[must_use]
     pub fn cluster(&self) -> &ClusterState {
         &self.cluster
     }
@@ -66,13 +62,11 @@ impl Store {
     }
 
     /// The revision of the last write that changed something.
-    #[must_use]
     pub fn revision(&self) -> Revision {
         self.keys.revision
     }
 
     /// The last compacted revision. All later events are retained.
-    #[must_use]
     pub fn compacted(&self) -> Revision {
         self.keys.history.compacted()
     }
@@ -90,35 +84,28 @@ impl Store {
     }
 
     /// The number of keys.
-    #[must_use]
     pub fn keys(&self) -> usize {
         self.keys.records.len()
     }
 
     /// The number of leases.
-    #[must_use]
     pub fn leases(&self) -> usize {
         self.keys.leases.table.len()
     }
 
     /// The settings. They are replaced, not modified, while another reference exists.
-    #[must_use]
     pub fn settings(&self) -> &Arc<Settings> {
         &self.keys.settings
     }
 
     /// Answers `read`. This may take as long as a few passes over all keys.
-    ///
-    /// # Errors
-    /// See [`mvcc::Error`].
+    /// Errors: see [`mvcc::Error`].
     pub fn evaluate(&self, read: &Read) -> Reply {
         self.evaluate_within(read, self.keys.full_budget().0)
     }
 
     /// Like [`evaluate`](Self::evaluate), but examines at most `max_keys` keys and events.
-    ///
-    /// # Errors
-    /// Also [`mvcc::Error::TooExpensive`] if `read` needs more.
+    /// Errors: also [`mvcc::Error::TooExpensive`] if `read` needs more.
     pub fn evaluate_within(&self, read: &Read, max_keys: usize) -> Reply {
         // A client must not take the store for empty, or its own lease for expired.
         if self.keys.is_following() && !matches!(read, Read::Settings | Read::Stats) {
@@ -136,7 +123,6 @@ impl Store {
     }
 
     /// The number of open sessions.
-    #[must_use]
     pub fn sessions(&self) -> usize {
         self.sessions.len()
     }
@@ -144,38 +130,32 @@ impl Store {
     /// Sessions that the leader should close to leave room for new clients. If more than
     /// [`CROWDED_SESSIONS`](crate::limits::CROWDED_SESSIONS) are open, these are the longest idle
     /// ones that have been idle for at least [`MIN_IDLE_MS`](crate::limits::MIN_IDLE_MS).
-    #[must_use]
     pub fn surplus_sessions(&self) -> Vec<SessionId> {
         self.sessions.surplus()
     }
 
     /// The size of the responses that sessions keep until their clients acknowledge them.
-    #[must_use]
     pub fn unacknowledged_bytes(&self) -> usize {
         self.sessions.size_bytes()
     }
 
     /// The sessions to close so that [`unacknowledged_bytes`](Self::unacknowledged_bytes) falls to
     /// `max_bytes`: those that keep the most.
-    #[must_use]
     pub fn largest_sessions(&self, max_bytes: usize) -> Vec<SessionId> {
         self.sessions.largest(max_bytes)
     }
 
     /// The size of the history, as counted for its limit.
-    #[must_use]
     pub fn history_bytes(&self) -> usize {
         self.keys.history.size_bytes()
     }
 
     /// Estimates the cost of applying `txn` to the current keys.
-    #[must_use]
     pub fn cost(&self, txn: &Txn) -> Cost {
         self.keys.cost(txn)
     }
 
     /// Replicated time: the sum of all ticks, in milliseconds.
-    #[must_use]
     pub fn clock_ms(&self) -> u64 {
         self.sessions.clock_ms()
     }

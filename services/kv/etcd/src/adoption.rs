@@ -58,9 +58,7 @@ struct Report {
 
 /// Makes the node in `node_dir` take part in an adoption when it starts. `directory` was read from
 /// the parent of the node's directory, with its log in `wal_dir`.
-///
-/// # Errors
-/// If the file cannot be written.
+/// Fails if the file cannot be written.
 pub fn prepare_adoption(
     node_dir: &Path,
     directory: &Directory,

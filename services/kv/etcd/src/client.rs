@@ -37,17 +37,13 @@ pub struct Client {
 
 impl Client {
     /// Connects to `host:port` or `http://host:port`, without TLS.
-    ///
-    /// # Errors
-    /// If the server cannot be reached.
+    /// Fails if the server cannot be reached.
     pub async fn connect(endpoint: &str) -> io::Result<Self> {
         Self::connect_with(&Connector::default(), endpoint).await
     }
 
     /// Connects with the certificates of `connector`.
-    ///
-    /// # Errors
-    /// If the server cannot be reached, or the TLS handshake fails.
+    /// Fails if the server cannot be reached, or the TLS handshake fails.
     pub async fn connect_with(connector: &Connector, endpoint: &str) -> io::Result<Self> {
         let authority = connector.host_and_port(endpoint)?.parse().map_err(io::Error::other)?;
         let stream = connector.connect_http2(endpoint).await?;
@@ -65,18 +61,14 @@ impl Client {
     }
 
     /// Sends this metadata with every call, such as `token`, `hasleader` or `grpc-timeout`.
-    ///
-    /// # Errors
-    /// If `value` is not valid in a header.
+    /// Fails if `value` is not valid in a header.
     pub fn with_metadata(mut self, name: &'static str, value: &str) -> io::Result<Self> {
         self.metadata.insert(name, value.parse().map_err(io::Error::other)?);
         Ok(self)
     }
 
     /// Calls the unary method to which `request` belongs.
-    ///
-    /// # Errors
-    /// The server's error, or [`Code::Unavailable`] if the connection has failed.
+    /// Errors: the server's error, or [`Code::Unavailable`] if the connection has failed.
     pub async fn call<Q: Rpc>(&self, request: &Q) -> Result<Q::Response, Status> {
         let (mut sender, mut receiver) = self.stream::<Q>().await?;
         // If the server has ended the call already, the response tells why.
@@ -89,17 +81,13 @@ impl Client {
     }
 
     /// Opens a call of the streaming method to which `Q` belongs. Dropping both halves cancels it.
-    ///
-    /// # Errors
-    /// [`Code::Unavailable`] if the connection has failed.
+    /// Fails with [`Code::Unavailable`] if the connection has failed.
     pub async fn stream<Q: Rpc>(&self) -> Result<(Sender<Q>, Receiver<Q::Response>), Status> {
         self.stream_at(Q::PATH).await
     }
 
     /// Like [`stream`](Self::stream), for the method at `path`.
-    ///
-    /// # Errors
-    /// [`Code::Unavailable`] if the connection has failed.
+    /// Fails with [`Code::Unavailable`] if the connection has failed.
     pub async fn stream_at<Q: Rpc>(
         &self,
         path: &'static str,
@@ -135,9 +123,7 @@ pub struct Sender<M> {
 
 impl<M: Message> Sender<M> {
     /// Queues a request.
-    ///
-    /// # Errors
-    /// If the call has ended.
+    /// Fails if the call has ended.
     pub fn send(&mut self, request: &M) -> Result<(), Status> {
         Ok(self.stream.send_data(frame(request), false)?)
     }
@@ -165,9 +151,7 @@ enum State {
 
 impl<M: Message> Receiver<M> {
     /// The next response, or `None` if the call has ended without an error. Cancel safe.
-    ///
-    /// # Errors
-    /// The server's error, or [`Code::Unavailable`] if the connection has failed.
+    /// Errors: the server's error, or [`Code::Unavailable`] if the connection has failed.
     pub async fn next(&mut self) -> Result<Option<M>, Status> {
         loop {
             if let Some(message) = self.deframer.next()? {

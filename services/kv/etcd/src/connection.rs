@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 
 use crate::call::{Api, Call, Peer};
-use crate::http2::{self, Fields, ResponsePiece, RequestBody};
+use crate::http2::{self, Fields, RequestBody, ResponsePiece};
 use crate::limits::CALL_BYTES;
 use crate::listeners::Offer;
 use crate::{gateway, grpc};

@@ -109,16 +109,13 @@ pub struct Directory {
 
 impl Directory {
     /// Whether etcd's last snapshot has keys of the v2 API. They are left out.
-    #[must_use]
     pub fn has_v2_keys(&self) -> bool {
         self.has_v2_keys
     }
 }
 
 /// Reads a file of `etcdctl snapshot save`, or a copy of `member/snap/db`.
-///
-/// # Errors
-/// [`Error`]
+/// Fails with [`Error`]
 pub fn read_snapshot(path: &Path) -> Result<Contents, Error> {
     let bolt = Bolt::open(path)?;
     bolt.verify_checksum()?;
@@ -129,9 +126,7 @@ pub fn read_snapshot(path: &Path) -> Result<Contents, Error> {
 ///
 /// All entries of the log are applied. A member may not have learned that its last ones were
 /// committed, so each may have been acknowledged.
-///
-/// # Errors
-/// [`Error`]
+/// Fails with [`Error`]
 pub fn read_directory(dir: &Path, wal_dir: Option<&Path>) -> Result<Directory, Error> {
     let snap_dir = dir.join(ETCD_DIR).join("snap");
     let wal_dir = wal_dir.map_or_else(|| dir.join(ETCD_DIR).join("wal"), Path::to_owned);
@@ -181,9 +176,7 @@ pub fn read_directory(dir: &Path, wal_dir: Option<&Path>) -> Result<Directory, E
 
 /// A number that changes whenever etcd runs on the data directory `dir`, or its files are
 /// replaced. `None` if it has no database.
-///
-/// # Errors
-/// [`Error`]
+/// Fails with [`Error`]
 pub fn fingerprint(dir: &Path) -> Result<Option<u64>, Error> {
     let path = dir.join(ETCD_DIR).join("snap/db");
     path.exists().then(|| Bolt::open(&path)?.fingerprint()).transpose()

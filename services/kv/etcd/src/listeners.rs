@@ -21,7 +21,6 @@ const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(120);
 /// A listening socket, and what it serves.
 #[derive(Clone, Debug)]
 pub struct Listener {
-    /// The socket.
     pub socket: Arc<std::net::TcpListener>,
     /// The requests that are served.
     pub offer: Offer,
@@ -46,7 +45,6 @@ pub enum Offer {
 
 impl Listener {
     /// A listener that allows no scheme yet.
-    #[must_use]
     pub fn new(socket: std::net::TcpListener, offer: Offer) -> Self {
         Self { socket: Arc::new(socket), offer, allows_plain: false, allows_tls: false }
     }

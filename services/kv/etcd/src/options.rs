@@ -106,7 +106,6 @@ impl Options {
 /// The name and the addresses of a member.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct MemberInfo {
-    /// The member's name.
     pub name: String,
     /// The URLs at which other members reach it.
     pub peer_urls: Vec<String>,

@@ -56,7 +56,6 @@ pub struct Server {
 
 impl Server {
     /// Creates a server, and adds its metrics to `registry`.
-    #[must_use]
     pub fn new(config: Config, registry: &mut Registry) -> Self {
         let slots = capacity::client_slots(config.max_connections);
         let metrics = Metrics::register(registry, slots.refused.clone(), config.max_connections);

@@ -3,7 +3,7 @@
 use synod_cluster::config::{AUTH, Member, Node, STORE};
 use synod_engine::NodeId;
 use synod_error::ErrorMessage;
-use synod_net::{PortProtocol, Port};
+use synod_net::{Port, PortProtocol};
 use synod_runtime::AnySeed;
 use synod_service::{Attachment, Base, Front, Profile, Service, Startup};
 

@@ -27,7 +27,6 @@ pub enum Code {
 
 impl Code {
     /// The code with this number. Other numbers count as `Unknown`.
-    #[must_use]
     pub fn of(number: u32) -> Self {
         let codes = [
             Self::Canceled,
@@ -71,7 +70,6 @@ impl Status {
     }
 
     /// Creates an error with a constant message.
-    #[must_use]
     pub(crate) const fn constant(code: Code, message: &'static str) -> Self {
         Self { code, message: Cow::Borrowed(message) }
     }

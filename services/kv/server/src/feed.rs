@@ -101,7 +101,6 @@ impl Events {
     }
 
     /// The revision up to which the events are complete.
-    #[must_use]
     pub fn through(&self) -> Revision {
         self.through
     }
@@ -214,7 +213,6 @@ impl Feed {
 
     /// The store's last compacted revision. A new watch must start after it, although
     /// [`read`](Self::read) may still return older events for a second.
-    #[must_use]
     pub fn compacted(&self) -> Revision {
         self.lock().compacted
     }
@@ -258,7 +256,6 @@ impl Feed {
 
     /// Changes when the store is found to differ. Every watch must then end as compacted: no event
     /// corrects a wrong value that its client has read, so the client must read its keys again.
-    #[must_use]
     pub fn rejections(&self) -> watch::Receiver<()> {
         self.rejections.subscribe()
     }
@@ -290,13 +287,11 @@ impl Feed {
     }
 
     /// The last published revision.
-    #[must_use]
     pub fn revision(&self) -> Revision {
         *self.newest.borrow()
     }
 
     /// Follows the newest revision.
-    #[must_use]
     pub fn follow(&self) -> watch::Receiver<Revision> {
         self.newest.subscribe()
     }
@@ -307,7 +302,6 @@ impl Feed {
     }
 
     /// Whether all events after revision `after` can still be read.
-    #[must_use]
     pub fn retains(&self, after: Revision) -> bool {
         after >= self.lock().floor()
     }
@@ -316,9 +310,7 @@ impl Feed {
     ///
     /// Small blocks are read together. A store with few writers publishes each event alone, and a
     /// reader with many watches that took them one at a time would never catch up.
-    ///
-    /// # Errors
-    /// [`Compacted`] if some of the events are no longer retained. `last` must have been published.
+    /// Fails with [`Compacted`] if some of the events are no longer retained. `last` must have been published.
     pub fn read(&self, after: Revision, last: Revision) -> Result<Events, Compacted> {
         let mut events = Events { blocks: Vec::new(), after, through: after };
         let mut size_bytes = 0;

@@ -77,9 +77,7 @@ impl StoreHandle {
 
     /// Applies `write` at most once. When the call returns, this node has applied the write too.
     /// Dropping the future does not withdraw the write. Most renewals of leases bypass the log.
-    ///
-    /// # Errors
-    /// See [`CallError`].
+    /// Errors: see [`CallError`].
     pub async fn write(&self, write: &Write) -> Result<Done, CallError> {
         if let Write::KeepAlive { lease } = *write
             && let Some(reply) = Box::pin(self.ask_timers(LeaseRequest::Renew(lease))).await
@@ -106,9 +104,7 @@ impl StoreHandle {
     }
 
     /// Answers `read`. A read of many keys runs on a frozen copy, in a thread of its own.
-    ///
-    /// # Errors
-    /// See [`CallError`].
+    /// Errors: see [`CallError`].
     pub async fn read(&self, read: Read, consistency: Consistency) -> Result<Done, CallError> {
         let read = Arc::new(read);
         let answer = self.call(|reply| {
@@ -126,9 +122,7 @@ impl StoreHandle {
     }
 
     /// Changes the members or the leader. Only the leader can.
-    ///
-    /// # Errors
-    /// See [`CallError`]. Refusals are not retried.
+    /// Errors: see [`CallError`]. Refusals are not retried.
     pub async fn operate(&self, operation: Operation) -> Result<(), CallError> {
         let (reply, answer) = ReplyTo::caller();
         self.handle.call(Call::Operate { operation, reply });
@@ -141,9 +135,7 @@ impl StoreHandle {
 
     /// Applies [`Configure::EnableEtcd`] unless this node has seen it. Call it before each request
     /// of an etcd client; after the first success it only reads a flag.
-    ///
-    /// # Errors
-    /// See [`CallError`]. Every failure is retried for seven seconds.
+    /// Errors: see [`CallError`]. Every failure is retried for seven seconds.
     pub async fn enable_etcd(&self) -> Result<(), CallError> {
         if self.feed.is_etcd_enabled() {
             return Ok(());
@@ -165,43 +157,36 @@ impl StoreHandle {
 
     /// The revision that this node has applied. No reply of this node has a higher one. The
     /// [feed](Self::feed) follows within moments.
-    #[must_use]
     pub fn revision(&self) -> Revision {
         self.feed.applied_revision()
     }
 
     /// The events of this node's store.
-    #[must_use]
     pub fn feed(&self) -> &Arc<Feed> {
         &self.feed
     }
 
     /// The settings as this node has applied them. For the newest ones, use [`Read::Settings`].
-    #[must_use]
     pub fn settings(&self) -> Arc<Settings> {
         self.feed.settings()
     }
 
     /// This node's role, leader and epoch. Cheap enough for every request.
-    #[must_use]
     pub fn leadership(&self) -> Leadership {
         *self.leadership.borrow()
     }
 
     /// Subscribes to leadership changes.
-    #[must_use]
     pub fn leader_changes(&self) -> watch::Receiver<Leadership> {
         self.handle.leader_changes()
     }
 
     /// The status of the store's log, with its members and indexes.
-    #[must_use]
     pub fn status(&self) -> NodeStatus {
         self.handle.status()
     }
 
     /// The group's handle, for the addresses of members.
-    #[must_use]
     pub fn group(&self) -> &Handle<Watched, ReplyTo> {
         &self.handle
     }

@@ -82,7 +82,6 @@ impl Inbox {
 
 impl Hub {
     /// Creates a hub that counts its open watches in `watches`. The caller must [run](Self::run) it.
-    #[must_use]
     pub fn new(feed: Arc<Feed>, watches: Gauge) -> Self {
         Self(Arc::new(Shared { feed, watches, subscribed: Notify::new(), state: Mutex::default() }))
     }
@@ -92,7 +91,6 @@ impl Hub {
     }
 
     /// Adds a stream without watches.
-    #[must_use]
     pub fn subscribe(&self) -> Subscription {
         let mut state = lock(&self.0.state);
         if state.inboxes.is_empty() {
@@ -212,7 +210,6 @@ impl Subscription {
 
     /// Takes the pending revisions of all watches. They cover all events up to the returned
     /// revision, and none beyond.
-    #[must_use]
     pub fn take(&self) -> (Revision, BTreeMap<WatchId, Revisions>) {
         let mut state = lock(&self.hub.state);
         (state.through, std::mem::take(&mut state.inboxes.entry(self.id).or_default().pending))

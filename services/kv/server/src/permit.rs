@@ -197,9 +197,7 @@ pub(crate) fn has_lease_keys(caller: &Caller, kind: Kind, keys: &[Bytes]) -> boo
 }
 
 /// Decides a request that reads or writes a lease with these keys, for every protocol of the store.
-///
-/// # Errors
-/// The denial, which names no key.
+/// Errors: the denial, which names no key.
 pub fn check_lease(caller: &Caller, kind: Kind, keys: &[Bytes]) -> Result<(), Denial> {
     // A lease may have no key, and must still be closed to users without any right on the store.
     if kind == Kind::Read { use_any_key(caller) } else { caller.may(kind.on(KV, Names::Any)) }?;

@@ -49,7 +49,6 @@ const SILENCE_MS: u64 = 15_000;
 pub struct Config {
     /// The cluster; clients of another are turned away.
     pub cluster: ClusterId,
-    /// This node.
     pub node: NodeId,
     /// This node's contact details.
     pub contact: Contact,
@@ -91,7 +90,6 @@ pub(crate) struct Shared {
 impl Server {
     /// Creates a server for the node behind `handle`, whose store publishes events to `feed`. The
     /// server exports the metrics in `registry`.
-    #[must_use]
     pub fn new(
         config: Config,
         handle: Handle<Watched, ReplyTo>,
@@ -188,13 +186,11 @@ impl Server {
 
     /// The node's HTTP server, which has the store. Other services can be
     /// [added](HttpServer::with).
-    #[must_use]
     pub fn http(&self) -> HttpServer {
         self.shared.http.clone()
     }
 
     /// The in-process handle of the store, for other front ends.
-    #[must_use]
     pub fn store(&self) -> StoreHandle {
         self.shared.store()
     }

@@ -55,13 +55,11 @@ impl Watched {
     }
 
     /// The feed to which events are published.
-    #[must_use]
     pub fn feed(&self) -> Arc<Feed> {
         self.feed.clone()
     }
 
     /// Follows the cluster's state as this node applies it.
-    #[must_use]
     pub fn cluster(&self) -> watch::Receiver<ClusterState> {
         self.cluster.subscribe()
     }

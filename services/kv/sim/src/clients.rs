@@ -81,7 +81,6 @@ impl Clients {
     }
 
     /// Describes the work that is still outstanding after `close`, if any.
-    #[must_use]
     pub fn missing(&self) -> Option<String> {
         if let Some(missing) = self.operator.as_ref().and_then(Operator::missing) {
             return Some(missing);

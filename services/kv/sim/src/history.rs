@@ -80,9 +80,7 @@ impl History {
     }
 
     /// A read returns, at this revision of the store.
-    ///
-    /// # Errors
-    /// If the revision is older than one that an earlier response reported.
+    /// Fails if the revision is older than one that an earlier response reported.
     pub(crate) fn read(
         &mut self,
         call: usize,
@@ -96,9 +94,7 @@ impl History {
     }
 
     /// Writes that happened together return.
-    ///
-    /// # Errors
-    /// If they cannot have ended so.
+    /// Fails if they cannot have ended so.
     pub(crate) fn written(
         &mut self,
         calls: Range<usize>,
@@ -197,9 +193,7 @@ impl History {
     }
 
     /// Whether each transaction happened at one revision, as a whole or not at all, in all that happened.
-    ///
-    /// # Errors
-    /// The one that did not.
+    /// Errors: the one that did not.
     pub(super) fn check_txns(&self, events: &[Event]) -> Result<(), Violation> {
         let mut places = vec![None; self.len()];
         for event in events {

@@ -169,19 +169,16 @@ pub struct Setting {
 
 impl Scenario {
     /// The scenario of this name, however it is capitalised.
-    #[must_use]
     pub fn named(name: &str) -> Option<&'static Self> {
         SCENARIOS.iter().find(|scenario| scenario.name.eq_ignore_ascii_case(name))
     }
 
     /// Runs the scenario once. Returns the report, and the trace if requested.
-    #[must_use]
     pub fn run(&self, setting: Setting) -> (Report, Option<String>) {
         self.run_plan(setting, self.plan(setting))
     }
 
     /// Like `run`, with a narration in place of the trace.
-    #[must_use]
     pub fn narrate(&self, setting: Setting) -> (Report, Option<String>) {
         let (report, narration) =
             narrated(self.plan(setting), |plan| self.run_plan(setting, plan).0);

@@ -33,13 +33,11 @@ struct Lease {
 }
 
 /// The name of a key of `lease`. Such a key must be deleted only by the end of its lease.
-#[must_use]
 pub fn key(prefix: &str, lease: i64, number: u64) -> Bytes {
     format!("{prefix}{MARKER}{lease}/{number}").into()
 }
 
 /// The lease in the name of a [`key`].
-#[must_use]
 pub(crate) fn lease_of(key: &[u8]) -> Option<i64> {
     let (_, rest) = std::str::from_utf8(key).ok()?.split_once(MARKER)?;
     rest.split_once('/')?.0.parse().ok()
@@ -80,13 +78,11 @@ impl Leases {
     }
 
     /// Whether this lease was recorded.
-    #[must_use]
     pub fn contains(&self, id: i64) -> bool {
         self.0.contains_key(&id)
     }
 
     /// The number of leases that were seen to end without a revocation.
-    #[must_use]
     pub fn expired(&self) -> usize {
         self.0
             .values()
@@ -95,9 +91,7 @@ impl Leases {
     }
 
     /// Checks rule 1, for servers whose clocks run up to `drift_ppm` millionths too fast.
-    ///
-    /// # Errors
-    /// A description of the violation.
+    /// Errors: a description of the violation.
     pub fn check_expiry(&self, drift_ppm: u32) -> Result<(), String> {
         for (id, Lease { ttl, renewed_at, revoked_at, ended_at, .. }) in &self.0 {
             let Some(ended_at) = *ended_at else { continue };
@@ -113,9 +107,7 @@ impl Leases {
     }
 
     /// Checks rule 2 against all events, after every lease has ended.
-    ///
-    /// # Errors
-    /// A description of the violation.
+    /// Errors: a description of the violation.
     pub fn check_keys(&self, history: &[Event]) -> Result<(), String> {
         let mut by_lease = BTreeMap::<i64, Vec<&Event>>::new();
         for event in history {
@@ -157,19 +149,16 @@ pub struct Watch {
 
 impl Watch {
     /// A watch that starts after `revision`. With `has_prev`, it requests previous values.
-    #[must_use]
     pub fn after(revision: u64, has_prev: bool) -> Self {
         Self { stretches: vec![(revision + 1, Vec::new())], through: revision, has_prev }
     }
 
     /// The revision up to which the watch is complete. It resumes at the next one.
-    #[must_use]
     pub fn through(&self) -> u64 {
         self.through
     }
 
     /// The number of times that a compaction made the watch skip events.
-    #[must_use]
     pub fn compactions(&self) -> usize {
         self.stretches.len() - 1
     }
@@ -186,9 +175,7 @@ impl Watch {
     }
 
     /// Records that the events up to `compacted` are no longer retained. The watch skips them.
-    ///
-    /// # Errors
-    /// If the watch needs none of them.
+    /// Fails if the watch needs none of them.
     pub fn compacted(&mut self, compacted: u64) -> Result<(), String> {
         if compacted <= self.through {
             let next = self.through + 1;
@@ -200,9 +187,7 @@ impl Watch {
     }
 
     /// Checks rule 3 against `history`, which has all events up to revision `through`.
-    ///
-    /// # Errors
-    /// A description of the violation.
+    /// Errors: a description of the violation.
     pub fn check(&self, history: &[Event], through: u64) -> Result<(), String> {
         let known = |batch: &Batch| Batch {
             through: batch.through.min(through),

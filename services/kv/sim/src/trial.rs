@@ -70,7 +70,6 @@ pub static SUBJECTS: &[Subject] =
     &[subject(EngineName::Raft), subject(EngineName::Paxos), subject(EngineName::Zab)];
 
 /// The store on this replicated log.
-#[must_use]
 pub const fn subject(engine: EngineName) -> Subject {
     Subject::Log(engine, &STORE)
 }
@@ -79,7 +78,6 @@ pub const fn subject(engine: EngineName) -> Subject {
 pub type Cluster<L> = Sim<L, Replica<Store>, <L as Scripted>::Invariants, Clients>;
 
 /// The cluster that `plan.seed` stands for, its log keeping `rules`, the stores theirs.
-#[must_use]
 pub fn cluster<L: Wired<Rules: Copy>>(
     plan: Plan,
     rules: L::Rules,

@@ -108,9 +108,7 @@ pub struct Connected {
 }
 
 /// Connects to the leader. Tries each node once.
-///
-/// # Errors
-/// If no leader is found, or it refuses the worker.
+/// Fails if no leader is found, or it refuses the worker.
 pub async fn connect(nodes: &Failover, is_isolating: bool) -> Result<Connected, Error> {
     let value = if is_isolating { "true" } else { "false" };
     let request = &Request::post(ROUTE, "").upgrade(PROTOCOL).hello(HELLO).header(ISOLATES, value);
@@ -128,9 +126,7 @@ pub async fn connect(nodes: &Failover, is_isolating: bool) -> Result<Connected, 
 }
 
 /// Sends a frame.
-///
-/// # Errors
-/// If the link has ended.
+/// Fails if the link has ended.
 pub async fn send(
     link: &mut Framed<impl AsyncWrite + Unpin>,
     version: Version,
@@ -142,9 +138,7 @@ pub async fn send(
 }
 
 /// Receives a frame.
-///
-/// # Errors
-/// If the link ends, or a frame is invalid.
+/// Fails if the link ends, or a frame is invalid.
 pub async fn receive<T: Direction>(
     link: &mut Framed<impl AsyncRead + Unpin>,
     version: Version,

@@ -66,7 +66,6 @@ impl Default for Jobs {
 
 impl Jobs {
     /// Jobs below this folder, which is made when it is needed.
-    #[must_use]
     pub fn below(folder: &Path) -> Self {
         Self { folder: folder.into() }
     }
@@ -124,18 +123,14 @@ impl Jobs {
     }
 
     /// All jobs, the oldest first.
-    ///
-    /// # Errors
-    /// If the folder cannot be read.
+    /// Fails if the folder cannot be read.
     pub fn list(&self) -> Result<Vec<Job>, JobError> {
         let job = |id: u64| Job { folder: self.folder.join(id.to_string()), id: id.to_string() };
         Ok(self.ids()?.into_iter().map(job).collect())
     }
 
     /// The job of this number, or the last one.
-    ///
-    /// # Errors
-    /// If there is none.
+    /// Fails if there is none.
     pub fn find(&self, id: Option<&str>) -> Result<Job, JobError> {
         let mut jobs = self.list()?;
         let found = match id {
@@ -163,9 +158,7 @@ impl Job {
     }
 
     /// The job's current or final status.
-    ///
-    /// # Errors
-    /// If the job's folder cannot be read.
+    /// Fails if the job's folder cannot be read.
     pub fn status(&self) -> Result<Status, JobError> {
         let path = self.folder.join(STATUS);
         let reading = || format!("read {}", path.display());
@@ -199,9 +192,7 @@ impl Job {
     }
 
     /// The name and log of each attempt, optionally of one task, sorted by name.
-    ///
-    /// # Errors
-    /// If the job's folder cannot be read.
+    /// Fails if the job's folder cannot be read.
     pub fn logs(&self, task: Option<&str>) -> Result<Vec<(String, Vec<u8>)>, JobError> {
         let folder = self.folder.join("tasks");
         let reading = || format!("read {}", folder.display());
@@ -256,9 +247,7 @@ impl Job {
     }
 
     /// Cancels the job and frees its intermediate files. Returns true if it was still running.
-    ///
-    /// # Errors
-    /// If the job has already ended, or its folder cannot be written.
+    /// Fails if the job has already ended, or its folder cannot be written.
     pub fn cancel(&self) -> Result<bool, JobError> {
         let mut status = self.status()?;
         if matches!(status.state, State::Done | State::Cancelled) {
@@ -278,9 +267,7 @@ impl Job {
     }
 
     /// Interrupts the job if it runs, and keeps its finished tasks for a resume. Returns its new status.
-    ///
-    /// # Errors
-    /// If the job's folder cannot be written, or its coordinator does not react.
+    /// Fails if the job's folder cannot be written, or its coordinator does not react.
     pub fn stop(&self) -> Result<Status, JobError> {
         if self.is_coordinated() {
             let path = self.folder.join(STOP);

@@ -12,9 +12,7 @@ use crate::{Job, JobError, Kind};
 impl Job {
     /// Reruns the program of a task, such as `map-3`. Its output goes to standard output and its
     /// errors to standard error. The job does not change.
-    ///
-    /// # Errors
-    /// If there is no such task, or it fails.
+    /// Fails if there is no such task, or it fails.
     pub fn try_task(&self, name: &str) -> Result<(), JobError> {
         let plan = Plan::read(&self.folder)?;
         let task = parse(name).filter(|task| match task.phase {

@@ -44,9 +44,7 @@ impl Default for Config {
 
 impl Config {
     /// Reads the settings in `dir`.
-    ///
-    /// # Errors
-    /// A message for the operator if the file is unreadable or invalid.
+    /// The error is a message for the operator if the file is unreadable or invalid.
     pub(crate) fn read(dir: &Path) -> Result<Self, String> {
         let path = dir.join(FILE);
         let config = match std::fs::read_to_string(&path) {

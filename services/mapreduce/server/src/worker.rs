@@ -82,7 +82,6 @@ pub struct Options {
 
 impl Options {
     /// The default settings of a worker outside a node.
-    #[must_use]
     pub fn new(name: String, dir: PathBuf, nodes: Vec<String>, host: String) -> Self {
         let reserve = DiskReserve::new(FreeSpace::default(), RESERVE_BYTES);
         Self {
@@ -137,9 +136,7 @@ pub struct Worker {
 
 impl Worker {
     /// Takes the worker's directory and its port.
-    ///
-    /// # Errors
-    /// [`ErrorKind::WouldBlock`] if another worker uses the directory, and
+    /// Fails with [`ErrorKind::WouldBlock`] if another worker uses the directory, and
     /// [`ErrorKind::InvalidInput`] if a limit is invalid, or the address needs TLS.
     pub async fn open(options: Options) -> io::Result<Self> {
         let checked = check_limits(options.memory_bytes, &options.pass_env);
@@ -182,21 +179,17 @@ impl Worker {
     }
 
     /// The worker's properties.
-    #[must_use]
     pub fn info(&self) -> &WorkerInfo {
         self.engine.info()
     }
 
     /// The reason why programs run as the worker's own user, if they do.
-    #[must_use]
     pub fn why_not_isolated(&self) -> Option<&str> {
         self.pool.confinement.why_not_isolated.as_deref()
     }
 
     /// Works until `stop` completes.
-    ///
-    /// # Errors
-    /// If the cluster refuses the worker.
+    /// Fails if the cluster refuses the worker.
     pub async fn run(mut self, stop: impl Future<Output = ()>) -> Result<(), synod_net::Error> {
         let (sender, mut events) = mpsc::channel(256);
         let (reports, latest) = watch::channel(Up::Report(self.engine.report(false)));

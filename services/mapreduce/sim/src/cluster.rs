@@ -51,7 +51,6 @@ type Node = Fronted<Jobs, CheckedDuty, Server>;
 type Cluster = Sim<Raft, Node, Unchecked, Machines>;
 
 /// Runs the plan's seed without the given rules.
-#[must_use]
 pub fn run(mut plan: Plan, rules: Without) -> Run {
     // The seed chooses the jobs and the workers. All later draws are the simulator's.
     let mut random = Random::new(match &plan.chance {

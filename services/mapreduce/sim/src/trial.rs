@@ -49,7 +49,6 @@ type Cluster = Sim<Node, Machine, Safety, Checker>;
 
 /// Runs the plan's seed without the given rules. Faults stop after `plan.max_events` events, or at
 /// a time that the seed chooses, so that recovery begins in every phase of a job.
-#[must_use]
 pub fn run(mut plan: Plan, rules: Without) -> Run {
     // The seed chooses the job and the cluster. All later draws are the simulator's.
     let mut random = Random::new(match &plan.chance {

@@ -91,9 +91,7 @@ pub(crate) async fn read_question(
 pub struct Unreachable(Vec<String>);
 
 /// Sends a request to the first of `nodes` that can be reached. The channel yields [`Answer`]s.
-///
-/// # Errors
-/// If no node can be reached.
+/// Fails if no node can be reached.
 pub async fn ask_any(
     nodes: impl IntoIterator<Item = (NodeId, SocketAddr)>,
     question: &Question,

@@ -32,9 +32,7 @@ pub struct Node {
 impl Node {
     /// Starts a node within a Tokio runtime. The returned receiver gets the node's events from its
     /// first step on, and is closed if it falls far behind.
-    ///
-    /// # Errors
-    /// [`Error`]; nothing was changed then.
+    /// Fails with [`Error`]; nothing was changed then.
     pub async fn start(config: &Config) -> Result<(Self, mpsc::Receiver<Seen>), Error> {
         let (node, address) = (NodeId(config.id), config.peers.address(config.id)?);
         let engine = config.engine();

@@ -14,7 +14,6 @@ use synod_paxos::basic::{Message, Proposal, Record, Value};
 pub struct Seen {
     /// The time of the event, in microseconds since 1970.
     pub at_us: u64,
-    /// The node's id.
     pub node: u64,
     /// The event.
     pub what: What,
@@ -40,7 +39,6 @@ pub enum What {
 
 impl Seen {
     /// Formats the event as one line, with its time relative to `since_us`.
-    #[must_use]
     pub fn line(&self, since_us: u64) -> String {
         let at_ms = self.at_us.saturating_sub(since_us) as f64 / 1_000.0;
         let (mark, style) = self.mark();
@@ -68,7 +66,6 @@ impl Seen {
 
     /// Whether this is only a query for the chosen value, which all nodes send periodically until
     /// one is chosen. The text output shows only the answers.
-    #[must_use]
     pub fn is_question(&self) -> bool {
         matches!(
             self.what,
@@ -98,7 +95,6 @@ impl Seen {
     }
 
     /// Formats the event as JSON.
-    #[must_use]
     pub fn json(&self) -> Json {
         let mut json = match &self.what {
             What::Heard { from, message } => {
@@ -167,19 +163,16 @@ fn record_json(record: &Record) -> Json {
 }
 
 /// Formats a ballot as JSON.
-#[must_use]
 pub(crate) fn ballot_json(ballot: Ballot) -> Json {
     json!({ "round": ballot.round, "proposer": ballot.proposer.0 })
 }
 
 /// Formats a proposal as JSON.
-#[must_use]
 pub(crate) fn proposal_json(proposal: &Proposal) -> Json {
     json!({ "ballot": ballot_json(proposal.ballot), "value": value_json(&proposal.value) })
 }
 
 /// Formats a value as JSON: a string if it is UTF-8, and otherwise hexadecimal digits.
-#[must_use]
 pub(crate) fn value_json(value: &Value) -> Json {
     match std::str::from_utf8(&value.0) {
         Ok(text) => json!(text),

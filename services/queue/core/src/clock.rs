@@ -21,7 +21,6 @@ pub(crate) const UNLOGGED_REPORTS_S: u64 = 10;
 
 impl Queues {
     /// Whether [`Command::StartClock`] was applied.
-    #[must_use]
     pub fn has_clock(&self) -> bool {
         self.clock_s.is_some()
     }

@@ -26,13 +26,11 @@ pub struct InvalidName;
 
 impl Name {
     /// The name as text.
-    #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
     /// Whether this is the queue of requests that name none.
-    #[must_use]
     pub fn is_default(&self) -> bool {
         self.as_str() == DEFAULT
     }

@@ -46,19 +46,16 @@ pub(crate) struct Counters {
 
 impl Queues {
     /// The number of tasks of all queues that are in `state`.
-    #[must_use]
     pub fn count(&self, state: State) -> u64 {
         self.tasks.count(state)
     }
 
     /// The number of tasks of all queues.
-    #[must_use]
     pub fn total(&self) -> u64 {
         self.tasks.total()
     }
 
     /// Whether a worker of this queue would get a task.
-    #[must_use]
     pub fn has_waiting(&self, name: &Name) -> bool {
         self.summary(name).waiting > 0
     }
@@ -70,7 +67,6 @@ impl Queues {
 
     /// The number and the log index of the last request of a client of the default queue, unless the
     /// client was evicted.
-    #[must_use]
     pub(crate) fn last_request(&self, client: u64) -> Option<(u64, Index)> {
         let last = self.clients.requests().get(&(Name::default(), client))?;
         Some((last.number, last.index))

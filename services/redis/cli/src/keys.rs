@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use serde_json::json;
-use synod_redis_client::{Client, reply};
 use synod_cli::absent::AbsentArgs;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::listing::EscapeArgs;
 use synod_cli::output::{bytes_as_json, print_json, write_bytes, write_raw};
 use synod_cli::{note, outln};
 use synod_io::duration;
+use synod_redis_client::{Client, reply};
 
 use crate::{read_failure, write_failure};
 

@@ -7,12 +7,12 @@ pub mod load;
 mod tenant;
 mod torture;
 
-use synod_redis_sim::durable as durable_sim;
 use synod_harness::sim::Subject;
 use synod_harness::trial;
 use synod_kit::Kit;
 use synod_kit::command;
 use synod_kit::command::Command;
+use synod_redis_sim::durable as durable_sim;
 
 /// The service's entries for the test tools.
 pub static KIT: Kit = Kit {

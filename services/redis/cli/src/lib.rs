@@ -13,10 +13,10 @@ mod transfer;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use synod_redis_client::{Client, Error, Outcome};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::hosting;
 use synod_cli::target::ClusterArgs;
+use synod_redis_client::{Client, Error, Outcome};
 
 pub use declaration::{CACHE_COMMANDS, REDIS_COMMANDS};
 use keys::KeyCommand;

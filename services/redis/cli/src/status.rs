@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use serde_json::json;
-use synod_redis_client::{Client, Outcome, Status, is_settled};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
 use synod_cli::output::{print_json, table};
 use synod_io::size;
+use synod_redis_client::{Client, Outcome, Status, is_settled};
 use tokio::time::{Instant, sleep};
 
 use crate::read_failure;

@@ -27,11 +27,11 @@ mod survey;
 use std::slice;
 use std::sync::Mutex;
 
-use synod_redis_client::{Client, reply};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::moving::{Findings, MoveArgs};
 use synod_cli::output::{counted, print_json};
 use synod_io::sync::lock;
+use synod_redis_client::{Client, reply};
 
 use self::args::Address;
 pub(crate) use self::args::{ExportArgs, ImportArgs};

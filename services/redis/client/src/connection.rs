@@ -83,9 +83,7 @@ impl From<Stream> for Connection {
 
 impl Connection {
     /// Connects to `host:port`, without logging in.
-    ///
-    /// # Errors
-    /// An error of the network or of TLS.
+    /// Errors: an error of the network or of TLS.
     pub async fn open(connector: &Connector, address: &str) -> io::Result<Self> {
         Ok(connector.connect(address).await?.into())
     }
@@ -97,9 +95,7 @@ impl Connection {
     }
 
     /// Sends one command and returns its encoded reply.
-    ///
-    /// # Errors
-    /// As [`exchange`](Self::exchange).
+    /// Errors: as [`exchange`](Self::exchange).
     pub async fn call(&mut self, args: &[&[u8]]) -> io::Result<Vec<u8>> {
         let (mut request, mut reply) = (Vec::new(), Vec::new());
         encode(&mut request, args);
@@ -108,9 +104,7 @@ impl Connection {
     }
 
     /// Sends commands, and returns their encoded replies.
-    ///
-    /// # Errors
-    /// As [`exchange`](Self::exchange).
+    /// Errors: as [`exchange`](Self::exchange).
     pub async fn pipeline(
         &mut self,
         commands: &[Vec<impl AsRef<[u8]>>],
@@ -123,9 +117,7 @@ impl Connection {
 
     /// Sends `count` encoded commands and passes their replies to `receiver`. Reads while it
     /// writes, because a server stops reading from a client that leaves replies unread.
-    ///
-    /// # Errors
-    /// If the connection fails, or the receiver allows no more memory. The commands without a reply
+    /// Fails if the connection fails, or the receiver allows no more memory. The commands without a reply
     /// may have run.
     pub async fn exchange(
         &mut self,

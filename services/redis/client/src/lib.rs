@@ -18,8 +18,8 @@ use synod_tls::{Connector, Credential};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 pub use connection::{Connection, Receiver, encode};
-pub use synod_redis_core::Status;
 pub use synod_net::{Error, Outcome};
+pub use synod_redis_core::Status;
 
 /// Timeout of one attempt to reach a node. Another node is tried then.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);

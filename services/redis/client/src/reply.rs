@@ -58,26 +58,22 @@ fn parse<T: std::str::FromStr>(text: &[u8]) -> Option<T> {
 }
 
 /// The message of an error reply, starting with its code.
-#[must_use]
 pub fn error(reply: &[u8]) -> Option<&[u8]> {
     split_line(reply)?.0.strip_prefix(b"-")
 }
 
 /// The value of an integer reply.
-#[must_use]
 pub fn integer(reply: &[u8]) -> Option<i64> {
     parse(split_line(reply)?.0.strip_prefix(b":")?)
 }
 
 /// The contents of a bulk string. `None` for a null and for other types.
-#[must_use]
 pub fn bulk(reply: &[u8]) -> Option<&[u8]> {
     let (line, rest) = split_line(reply)?;
     rest.get(..parse(line.strip_prefix(b"$")?)?)
 }
 
 /// The number of elements of an array or set, and their concatenated encodings.
-#[must_use]
 pub fn array(reply: &[u8]) -> Option<(usize, &[u8])> {
     let ([b'*' | b'~', count @ ..], rest) = split_line(reply)? else { return None };
     Some((parse(count)?, rest))

@@ -64,7 +64,6 @@ pub struct CopyStatus {
 impl HostStatus {
     /// The status of a host with default settings. `picture` must not be older than `report`:
     /// a promotion before the report's map version must show in the status.
-    #[must_use]
     pub fn new(picture: &Picture, report: &Report) -> Self {
         let describe = |(shard, assignment): (&ShardId, &Assignment)| {
             let mut status = CopyStatus {
@@ -97,7 +96,6 @@ impl HostStatus {
     }
 
     /// The memory that the keys and values of all copies take.
-    #[must_use]
     pub fn used_bytes(&self) -> u64 {
         self.copies.values().map(|copy| copy.used_bytes).sum()
     }
@@ -119,7 +117,6 @@ impl Survey {
     }
 
     /// The hosts whose status has arrived at `start` or later.
-    #[must_use]
     pub fn since(&self, start: Instant) -> Self {
         let mut recent = self.clone();
         recent.0.retain(|_, (at, _)| *at >= start);
@@ -127,13 +124,11 @@ impl Survey {
     }
 
     /// The status of `node`, if it is up.
-    #[must_use]
     pub fn host(&self, node: NodeId) -> Option<&HostStatus> {
         self.0.get(&node).map(|(_, status)| status)
     }
 
     /// The copy of `shard` on `node`, if that is up and has one.
-    #[must_use]
     pub fn copy(&self, node: NodeId, shard: ShardId) -> Option<&CopyStatus> {
         self.host(node)?.copies.get(&shard)
     }
@@ -144,14 +139,12 @@ impl Survey {
     }
 
     /// The primary of `shard`, if it is up and no copy knows of a later epoch.
-    #[must_use]
     pub fn primary(&self, shard: ShardId) -> Option<(NodeId, &CopyStatus)> {
         let newest = self.copies(shard).max_by_key(|(_, copy)| (copy.epoch, copy.is_primary));
         newest.filter(|(_, copy)| copy.is_primary)
     }
 
     /// Whether some election may count on the vote of a host with the id `node`.
-    #[must_use]
     pub fn may_count_on(&self, node: NodeId, map: &Map) -> bool {
         map.shards.iter().any(|(id, shard)| match self.primary(*id) {
             Some((_, copy)) => copy.voters.contains(&node),
@@ -160,7 +153,6 @@ impl Survey {
     }
 
     /// Whether `node` is up, and is the primary of `shard` or could succeed it.
-    #[must_use]
     pub fn is_current(&self, node: NodeId, shard: ShardId) -> bool {
         let has_data = self.copy(node, shard).is_some_and(|copy| copy.offset.is_some());
         self.primary(shard).is_some_and(|(primary, copy)| {

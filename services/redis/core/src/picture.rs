@@ -56,19 +56,16 @@ pub enum Import {
 
 impl Picture {
     /// The picture of a host that knows nothing yet.
-    #[must_use]
     pub fn new(me: NodeId) -> Self {
         Self { me, map: Arc::default(), assignments: BTreeMap::new() }
     }
 
     /// The host of the primary of `shard`. `None` during an election.
-    #[must_use]
     pub fn primary(&self, shard: ShardId) -> Option<NodeId> {
         self.assignments.get(&shard)?.primary
     }
 
     /// The host that serves `slot`, and its addresses.
-    #[must_use]
     pub fn host_of(&self, slot: u16) -> Option<(NodeId, &Addresses)> {
         let node = self.primary(self.map.shard_of(slot)?)?;
         Some((node, self.map.hosts.get(&node)?))
@@ -77,7 +74,6 @@ impl Picture {
 
 impl Report {
     /// The part that the election needs. `now` is the time on the data threads' clock.
-    #[must_use]
     pub fn for_election(&self, now: Instant) -> hosted::Report {
         hosted::Report {
             now,

@@ -68,7 +68,6 @@ pub struct Planner {
 
 impl Planner {
     /// A planner that knows no host yet.
-    #[must_use]
     pub fn new(config: PlannerConfig, now: Instant) -> Self {
         let (survey, last_status_at, sealed_at) = Default::default();
         Self { config, started: now, survey, last_status_at, sealed_at, next_move_at: now }

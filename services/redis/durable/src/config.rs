@@ -1,8 +1,8 @@
 //! The settings of a server, and the state of its node's resources.
 
+use synod_engine::{NodeId, Without};
 use synod_redis_keyspace::Reply;
 use synod_redis_keyspace::command::Command;
-use synod_engine::{NodeId, Without};
 
 /// Decides whether a script may run a command with the [rights](crate::Request::rights) of its client.
 pub type Check = fn(&[u8], &Command, &[&[u8]]) -> Result<(), String>;
@@ -14,9 +14,7 @@ pub(crate) type RunRead = fn(&mut Reply<'_>, &mut dyn FnMut(&mut Reply<'_>));
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Config {
-    /// This node.
     pub node: NodeId,
-    /// The cluster's id.
     pub cluster: u64,
     /// The secret key of the hash tables.
     pub hash_seed: [u64; 4],
@@ -36,7 +34,6 @@ pub struct Config {
 
 impl Config {
     /// The defaults.
-    #[must_use]
     pub fn new(node: NodeId, seed: u64) -> Self {
         let check = |_: &[u8], _: &Command, _: &[&[u8]]| {
             Err("NOPERM this node cannot check permissions".into())

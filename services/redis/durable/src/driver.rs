@@ -58,13 +58,11 @@ pub enum Output {
     Propose(Ticket, Bytes),
     /// Make a linearizable read, and report to [`Server::confirmed`](crate::Server::confirmed).
     Confirm(Ticket),
-    /// Open a link to a node.
     Open(LinkId, NodeId),
     /// Send a message to the leader.
     Up(LinkId, Up),
     /// Send a message to a gateway.
     Down(LinkId, Down),
-    /// Close a link.
     Close(LinkId),
     /// The request of the connection with this number has ended.
     Answer(u64, Answer),

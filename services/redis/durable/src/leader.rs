@@ -17,8 +17,8 @@ mod waits;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use synod_redis_keyspace::{Keyspace, Now};
 use synod_engine::NodeId;
+use synod_redis_keyspace::{Keyspace, Now};
 
 pub use self::databases::parse_database;
 use self::peers::Peers;

@@ -29,7 +29,6 @@ impl Listeners {
     }
 
     /// The number of copies that a message to `channel` has.
-    #[must_use]
     pub fn receivers(&self, kind: Channel, channel: &[u8]) -> u64 {
         let patterns = self.0[Channel::Pattern as usize].iter().filter(|_| kind == Channel::Plain);
         let matching = patterns.filter(|(pattern, _)| glob_match(pattern, channel));
@@ -37,7 +36,6 @@ impl Listeners {
     }
 
     /// The number of subscribers to `name`.
-    #[must_use]
     pub fn count(&self, kind: Channel, name: &[u8]) -> u64 {
         self.0[kind as usize].get(name).copied().unwrap_or(0)
     }

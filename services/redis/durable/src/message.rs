@@ -2,9 +2,9 @@
 //! the log stores responses, so their numbers and fields must not change. Readers ignore bytes after
 //! the fields that they know, so optional fields can be added at the end.
 
+use synod_engine::NodeId;
 use synod_redis_keyspace::Protocol;
 use synod_redis_keyspace::command::Command;
-use synod_engine::NodeId;
 
 use crate::coding::{Malformed, Reader, Writer};
 
@@ -96,7 +96,6 @@ impl Commands {
     }
 
     /// The size of the buffer.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.0.len()
     }
@@ -107,7 +106,6 @@ impl Commands {
     }
 
     /// Whether there is no command.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -188,7 +186,6 @@ pub struct Request {
     pub may_write: bool,
     /// The way in which the commands run.
     pub work: Work,
-    /// The commands.
     pub commands: Commands,
     /// `None` if the gateway takes replies of any size.
     pub room: Option<ReplyRoom>,
@@ -221,7 +218,6 @@ pub struct Response {
 
 impl Response {
     /// Whether commands of the request have not run.
-    #[must_use]
     pub fn has_rest(&self) -> bool {
         self.remaining_bytes > 0
     }
@@ -382,9 +378,7 @@ impl Up {
     }
 
     /// Reads a message.
-    ///
-    /// # Errors
-    /// [`Malformed`].
+    /// Fails with [`Malformed`].
     pub fn read(bytes: &[u8]) -> Result<Self, Malformed> {
         if let Some(message) = Self::read_from_0_1_6(bytes) {
             return Ok(message);
@@ -447,9 +441,7 @@ impl Down {
     }
 
     /// Reads a message.
-    ///
-    /// # Errors
-    /// [`Malformed`].
+    /// Fails with [`Malformed`].
     pub fn read(bytes: &[u8]) -> Result<Self, Malformed> {
         let input = &mut Reader(bytes);
         match input.number()? {

@@ -8,9 +8,9 @@ mod log;
 mod reads;
 
 use bytes::Bytes;
+use synod_engine::{NodeId, Random};
 use synod_redis_keyspace::Now;
 use synod_redis_scripts::Scripts;
-use synod_engine::{NodeId, Random};
 
 use self::reads::Readers;
 use crate::clock::Clock;
@@ -59,7 +59,6 @@ pub struct Server {
 
 impl Server {
     /// A node without keys.
-    #[must_use]
     pub fn new(config: Config) -> Self {
         let mut random = Random::new(config.seed);
         Self {
@@ -87,13 +86,11 @@ impl Server {
     }
 
     /// The settings.
-    #[must_use]
     pub fn config(&self) -> &Config {
         &self.config
     }
 
     /// This node's copy.
-    #[must_use]
     pub fn state(&self) -> &State {
         &self.state
     }
@@ -116,13 +113,11 @@ impl Server {
     }
 
     /// The memory of the effects and responses that wait for the log.
-    #[must_use]
     pub fn held_bytes(&self) -> usize {
         self.leader.as_ref().map_or(0, Leader::held_bytes)
     }
 
     /// An estimate of the average time that the expiring keys of a database have left.
-    #[must_use]
     pub fn average_ttl_ms(&self, database: u8) -> u64 {
         let found = self.state.databases().find(|(index, _)| *index == database).zip(self.clock);
         found.map_or(0, |((_, keyspace), clock)| keyspace.average_ttl_ms(clock.now_ms(self.time)))
@@ -169,13 +164,11 @@ impl Server {
 
     /// The number of times that this node may have been cut off. The pops in flight were then
     /// cancelled. The driver must not submit a pop that it has received before the last time.
-    #[must_use]
     pub fn cut_offs(&self) -> u64 {
         self.gateway.cut_offs
     }
 
     /// A number that rises whenever this node may have missed packets of its clients.
-    #[must_use]
     pub fn gaps(&self) -> u64 {
         self.gateway.cut_offs + self.gateway.gaps.count
     }
@@ -276,19 +269,16 @@ impl Server {
     }
 
     /// Whether ticks may be a second apart.
-    #[must_use]
     pub fn is_idle(&self) -> bool {
         !self.is_due_to_lead() && !self.needs_link()
     }
 
     /// Whether [`take_outputs`](Self::take_outputs) or [`flush`](Self::flush) may have work.
-    #[must_use]
     pub fn may_have_outputs(&self) -> bool {
         self.leader.is_some() || !self.unrouted.is_empty()
     }
 
     /// Whether [`flush`](Self::flush) would pass something to the log.
-    #[must_use]
     pub fn needs_flush(&self) -> bool {
         self.leader.as_ref().is_some_and(Leader::needs_flush) || self.readers.needs_flush()
     }
@@ -336,7 +326,6 @@ impl Server {
         }
     }
 
-    /// Begins a snapshot.
     pub fn begin_snapshot(&mut self) -> SnapshotId {
         let id = SnapshotId(self.next_number());
         self.snapshots.begin(id);

@@ -191,9 +191,7 @@ impl Snapshots {
 
 impl State {
     /// Reads a snapshot. `seed` is the secret key of the hash tables.
-    ///
-    /// # Errors
-    /// [`Malformed`].
+    /// Fails with [`Malformed`].
     pub fn restore(
         seed: [u64; 4],
         mut chunks: impl Iterator<Item = Bytes>,

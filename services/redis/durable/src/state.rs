@@ -65,31 +65,26 @@ impl State {
     }
 
     /// The index of the last entry that has changed the state.
-    #[must_use]
     pub fn index(&self) -> u64 {
         self.index
     }
 
     /// The memory of all keys.
-    #[must_use]
     pub fn used_bytes(&self) -> u64 {
         self.stats().map(|(_, stats)| stats.used_bytes).sum()
     }
 
     /// The setting `maxmemory`. 0 is no limit.
-    #[must_use]
     pub fn max_memory_bytes(&self) -> u64 {
         self.max_memory_bytes
     }
 
     /// The settings that `CONFIG SET` has changed.
-    #[must_use]
     pub fn settings(&self) -> &BTreeMap<String, String> {
         &self.settings
     }
 
     /// The scripts that `EVALSHA` finds.
-    #[must_use]
     pub fn scripts(&self) -> &ScriptCache {
         &self.scripts
     }

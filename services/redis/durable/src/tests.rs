@@ -8,9 +8,9 @@ mod pipelines;
 mod pops;
 mod reads;
 
+use synod_engine::NodeId;
 use synod_redis_keyspace::Protocol;
 use synod_redis_scripts::{Limits, Scripts};
-use synod_engine::NodeId;
 
 use crate::{
     Answer, Channel, Commands, Config, Down, Fate, Output, ReplyRoom, Request, Response, Server,

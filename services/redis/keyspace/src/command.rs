@@ -41,7 +41,6 @@ impl Flags {
     pub const BLOCKING: Self = Self(1 << 7);
 
     /// Whether all of `flags` are set.
-    #[must_use]
     pub fn contains(self, flags: Self) -> bool {
         self.0 & flags.0 == flags.0
     }
@@ -137,7 +136,6 @@ const SORT_OPTIONS: &[(&str, usize)] = &[("limit", 2), ("by", 1), ("get", 1), ("
 
 impl Command {
     /// The command called `name`, in any case.
-    #[must_use]
     pub fn find(name: &[u8]) -> Option<&'static Self> {
         let mut cell = name_hash(name);
         loop {
@@ -150,32 +148,27 @@ impl Command {
     }
 
     /// The command's position in [`COMMANDS`].
-    #[must_use]
     pub fn index(&self) -> usize {
         self.id as usize
     }
 
     /// Whether the command's arity allows `count` arguments, including the name.
-    #[must_use]
     pub fn accepts(&self, count: usize) -> bool {
         let arity = self.arity.unsigned_abs() as usize;
         count == arity || (self.arity < 0 && count > arity)
     }
 
     /// Whether the command may change data. This is false for scripts, which are checked per call.
-    #[must_use]
     pub fn is_write(&self) -> bool {
         self.flags.contains(Flags::WRITE)
     }
 
     /// Whether the command reads data and changes none.
-    #[must_use]
     pub fn is_readonly(&self) -> bool {
         self.flags.contains(Flags::READONLY)
     }
 
     /// Whether the command runs a script.
-    #[must_use]
     pub fn is_eval(&self) -> bool {
         matches!(self.id, Id::Eval | Id::Evalsha | Id::EvalRo | Id::EvalshaRo)
     }
@@ -183,7 +176,6 @@ impl Command {
     /// Whether the command is a script, or a write that tests the key or returns its old value.
     /// Clients build locks from these.
     #[inline]
-    #[must_use]
     pub fn is_conditional(&self, args: &[impl AsRef<[u8]>]) -> bool {
         let is_any_of = |arg: &[u8], names: &[&str]| {
             names.iter().any(|name| arg.eq_ignore_ascii_case(name.as_bytes()))
@@ -206,7 +198,6 @@ impl Command {
     }
 
     /// Whether the command is a `SORT` that reads keys whose names depend on the data.
-    #[must_use]
     pub fn reads_unnamed_keys(&self, args: &[&[u8]]) -> bool {
         let is_pattern = |pair: &[&[u8]]| {
             let is_option = |name: &[u8]| pair[0].eq_ignore_ascii_case(name);

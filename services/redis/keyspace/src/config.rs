@@ -52,7 +52,6 @@ pub enum Policy {
 }
 
 impl Policy {
-    /// All policies.
     pub const ALL: [Self; 8] = [
         Self::NoEviction,
         Self::AllKeysLru,
@@ -65,13 +64,11 @@ impl Policy {
     ];
 
     /// The default policy. Safe mode evicts nothing, because an evicted lock can be granted twice.
-    #[must_use]
     pub fn default_for(is_safe: bool) -> Self {
         if is_safe { Self::NoEviction } else { Self::AllKeysLru }
     }
 
     /// The policy's name in Redis's `maxmemory-policy`.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::NoEviction => "noeviction",

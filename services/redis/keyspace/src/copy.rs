@@ -54,7 +54,6 @@ enum Progress {
 
 impl Dump {
     /// A copy that has not begun.
-    #[must_use]
     pub fn new(slots: Range<u16>) -> Self {
         Self { slots, cursor: 0, hasher: None, deferred: BTreeMap::new() }
     }
@@ -104,7 +103,6 @@ impl Dump {
     }
 
     /// Whether the receiver's copy is exact. An observed move can end that.
-    #[must_use]
     pub fn is_complete(&self) -> bool {
         self.slots.is_empty() && self.deferred.is_empty()
     }

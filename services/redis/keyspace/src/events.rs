@@ -18,7 +18,6 @@ pub struct EventClasses(u16);
 
 impl EventClasses {
     /// Reads the value of `notify-keyspace-events`. `None` if a letter is unknown.
-    #[must_use]
     pub fn parse(letters: &[u8]) -> Option<Self> {
         let bits = letters.iter().map(|letter| if *letter == b'A' { ALL } else { bit(*letter) });
         bits.map(|bits| (bits != 0).then_some(bits))
@@ -50,7 +49,6 @@ impl Keyspace {
     }
 
     /// Whether a read of a missing key is an event.
-    #[must_use]
     pub fn reports_misses(&self) -> bool {
         self.event_classes.is_on() && self.event_classes.has(b'm')
     }

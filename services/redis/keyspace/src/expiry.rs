@@ -39,7 +39,6 @@ impl Position {
 
 impl Keyspace {
     /// The average time that the keys with a deadline have left, in a sample. 0 if that has none.
-    #[must_use]
     pub fn average_ttl_ms(&self, now_ms: u64) -> u64 {
         let next = |from| self.store.expiring.next(from, Some(&self.store.hidden));
         let slots = std::iter::successors(next(0), |slot| next(slot + 1));
@@ -63,7 +62,6 @@ impl Keyspace {
     }
 
     /// Whether `key` may have expired at `time_ms`. `None` stands for any key.
-    #[must_use]
     pub fn may_expire_by(&self, key: Option<&[u8]>, time_ms: u64) -> bool {
         self.store.expiring_keys > 0
             && key.is_none_or(|key| {

@@ -9,7 +9,6 @@ const STEPS_PER_BYTE: usize = 64;
 
 /// Whether `text` matches `pattern`, which may contain `*`, `?`, `[a-z]`, `[^a]` and `\`. A
 /// pattern that is too costly for the text does not match.
-#[must_use]
 pub fn glob_match(pattern: &[u8], text: &[u8]) -> bool {
     try_match(pattern, text) == Some(true)
 }

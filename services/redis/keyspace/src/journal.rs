@@ -52,7 +52,6 @@ impl Keyspace {
     }
 
     /// Whether the journal may still take back a change of `key`. `None` stands for any key.
-    #[must_use]
     pub fn may_undo(&self, key: Option<&[u8]>) -> bool {
         self.journal.as_ref().filter(|journal| !journal.steps.is_empty()).is_some_and(|journal| {
             let mark = key.and_then(|key| journal.changed.get(usize::from(key_slot(key))));
@@ -67,7 +66,6 @@ impl Keyspace {
     }
 
     /// The number of changes that the journal has recorded.
-    #[must_use]
     pub fn mark(&self) -> u64 {
         self.journal.as_ref().map_or(0, |journal| journal.start + journal.steps.len() as u64)
     }

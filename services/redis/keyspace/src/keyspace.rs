@@ -94,7 +94,6 @@ impl fmt::Debug for Keyspace {
 
 impl Keyspace {
     /// An empty keyspace in the role of a primary.
-    #[must_use]
     pub fn new(config: Config) -> Self {
         Self {
             store: Store::new(config.seed),
@@ -252,50 +251,42 @@ impl Keyspace {
     }
 
     /// Whether `key` exists and has not expired.
-    #[must_use]
     pub fn contains(&self, key: &[u8], now: Now) -> bool {
         self.store.get(self.store.key(key)).is_some_and(|entry| !entry.is_expired(now.monotonic_ms))
     }
 
     /// The memory of `key` and its value, or 0.
-    #[must_use]
     pub fn key_bytes(&self, key: &[u8]) -> usize {
         self.store.get(self.store.key(key)).map_or(0, Entry::bytes)
     }
 
     /// Number of keys outside hidden slots, including expired keys that are not yet removed.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.store.keys - self.store.hidden.iter().map(|slot| self.slot_len(slot)).sum::<usize>()
     }
 
     /// Whether [`Self::len`] is zero.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     /// Number of keys in `slot`.
-    #[must_use]
     pub fn slot_len(&self, slot: u16) -> usize {
         self.store.slot(slot).map_or(0, |slot| slot.table.len())
     }
 
     /// The first slot from `from` on that has keys.
-    #[must_use]
     pub fn next_slot(&self, from: u16) -> Option<u16> {
         self.store.occupied.next(from, None)
     }
 
     /// Up to `max` keys of `slot`.
-    #[must_use]
     pub fn keys_in_slot(&self, slot: u16, max: usize) -> Vec<Vec<u8>> {
         let entries = self.store.slot(slot).into_iter().flat_map(|slot| slot.table.iter());
         entries.take(max).map(|entry| entry.key().to_vec()).collect()
     }
 
     /// The current totals.
-    #[must_use]
     pub fn stats(&self) -> Stats {
         Stats {
             keys: self.store.keys as u64,

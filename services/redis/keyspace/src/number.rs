@@ -4,7 +4,6 @@
 const PLACES: u32 = 17;
 
 /// Parses an integer in its shortest form: no `+`, spaces or leading zeros.
-#[must_use]
 pub fn parse_i64(text: &[u8]) -> Option<i64> {
     let (sign, digits) = match text {
         [b'0'] => return Some(0),

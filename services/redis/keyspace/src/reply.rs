@@ -35,9 +35,7 @@ impl<'a> Reply<'a> {
     }
 
     /// Runs `write`, and stores at most `room_bytes` of its replies. The rest is only measured.
-    ///
-    /// # Errors
-    /// The size of the replies, if they did not fit. The buffer is then as it was before.
+    /// Errors: the size of the replies, if they did not fit. The buffer is then as it was before.
     #[inline]
     pub fn within<T>(
         &mut self,
@@ -70,20 +68,17 @@ impl<'a> Reply<'a> {
     }
 
     /// The protocol in which replies are written.
-    #[must_use]
     pub fn protocol(&self) -> Protocol {
         self.protocol
     }
 
     /// The length of the buffer, for [`Self::rewind`].
-    #[must_use]
     #[inline]
     pub fn position(&self) -> usize {
         self.out.len() + self.skipped_bytes
     }
 
     /// The bytes that were stored after `position`.
-    #[must_use]
     pub fn since(&self, position: usize) -> &[u8] {
         self.out.get(position..).unwrap_or_default()
     }

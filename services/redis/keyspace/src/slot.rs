@@ -24,7 +24,6 @@ static CRC: [[u16; 256]; STRIDE] = {
 };
 
 /// The slot of `key`. If the key has a non-empty `{tag}`, only the tag is hashed.
-#[must_use]
 pub fn key_slot(key: &[u8]) -> u16 {
     let (chunks, rest) = hash_tag(key).unwrap_or(key).as_chunks::<STRIDE>();
     let mut crc = 0u16;

@@ -18,7 +18,6 @@ pub struct Watch {
 
 impl Watch {
     /// The watched key.
-    #[must_use]
     pub fn key(&self) -> &[u8] {
         &self.key
     }
@@ -84,7 +83,6 @@ impl Keyspace {
 
     /// Whether the key was neither written nor deleted, and has not expired. A watch from another
     /// keyspace, or from before a change of role, counts as changed.
-    #[must_use]
     pub fn is_unchanged(&self, watch: &Watch, now: Now) -> bool {
         Arc::ptr_eq(&watch.history, &self.watches.history)
             && !watch.is_written.load(Ordering::Relaxed)

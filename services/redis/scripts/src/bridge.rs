@@ -1,9 +1,9 @@
 //! `redis.call` and `redis.pcall`.
 
 use mlua::{Lua, MultiValue, Value};
+use synod_error::{ErrorMessage, bail};
 use synod_redis_keyspace::command::{Command, Id};
 use synod_redis_keyspace::{Flags, OOM_ERROR, Protocol, Reply, key_slot};
-use synod_error::{ErrorMessage, bail};
 
 use crate::convert::to_lua;
 use crate::source::Shebang;
@@ -17,9 +17,7 @@ pub trait Target {
     fn has_slots(&self) -> bool;
 
     /// Decides whether the script may run a command. Scripts may use keys that they did not declare.
-    ///
-    /// # Errors
-    /// The command's reply.
+    /// Errors: the command's reply.
     fn check(&self, command: &Command, args: &[&[u8]]) -> Result<(), String>;
 
     /// Whether a write may use more memory.

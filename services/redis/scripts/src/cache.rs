@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use mlua::{Lua, LuaOptions, StdLib};
+use synod_error::{Context, ErrorMessage};
 use synod_redis_keyspace::Reply;
 use synod_redis_keyspace::command::{Command, Id};
-use synod_error::{Context, ErrorMessage};
 
 use crate::source::{Sha, compile_script, parse_sha, sha1_hex};
 
@@ -68,25 +68,21 @@ impl ScriptCache {
     }
 
     /// Number of scripts.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.lock().by_sha.len()
     }
 
     /// Whether there are no scripts.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
     /// Total length of the scripts.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.lock().bytes
     }
 
     /// The script with the digest `sha`, in any case.
-    #[must_use]
     pub fn source(&self, sha: &[u8]) -> Option<Arc<[u8]>> {
         self.lock().touch(&parse_sha(sha)?, false)
     }
@@ -113,19 +109,16 @@ impl ScriptCache {
     }
 
     /// The number of scripts that only `EVAL` has added. They are the first of the [sources](Self::sources).
-    #[must_use]
     pub fn evaluated(&self) -> usize {
         self.lock().by_rank.keys().take_while(|rank| !rank.is_loaded).count()
     }
 
     /// Whether the script with this text is known.
-    #[must_use]
     pub fn contains(&self, source: &[u8]) -> bool {
         self.lock().by_sha.contains_key(&sha1_hex(source))
     }
 
     /// All scripts, the first to be forgotten first.
-    #[must_use]
     pub fn sources(&self) -> Vec<Arc<[u8]>> {
         let sources = self.lock();
         sources.by_rank.values().map(|sha| sources.by_sha[sha].0.clone()).collect()

@@ -7,9 +7,9 @@ use std::fmt;
 use std::time::Duration;
 
 use mlua::{Lua, MultiValue, Table, Value};
+use synod_error::{Context, ErrorMessage, message};
 use synod_redis_keyspace::command::{Command, Id};
 use synod_redis_keyspace::{Protocol, Reply, parse_i64};
-use synod_error::{Context, ErrorMessage, message};
 
 use crate::bridge::{Bridge, Target};
 use crate::cache::{NO_SCRIPT, ScriptCache};
@@ -64,13 +64,11 @@ impl fmt::Debug for Scripts {
 
 impl Scripts {
     /// An engine that keeps the sources of its scripts in `cache`.
-    #[must_use]
     pub fn new(cache: ScriptCache, limits: Limits) -> Self {
         Self { cache, limits, engine: None }
     }
 
     /// The memory that Lua holds after a collection of its garbage.
-    #[must_use]
     pub fn memory_bytes(&self) -> usize {
         let Some(Engine { sandbox, .. }) = &self.engine else { return 0 };
         // Objects with finalisers are freed by the second collection.

@@ -1,8 +1,8 @@
 //! The permissions that commands need, and their check against a connection's user.
 
-use synod_redis_keyspace::command::{Command, Id};
 use synod_error::{ErrorMessage, bail, message};
 use synod_http::Caller;
+use synod_redis_keyspace::command::{Command, Id};
 use synod_rights::{CLUSTER, Kind, Names, Need, Permission};
 
 /// The clients to whom the port for Sentinel shows the nodes' addresses and its events.

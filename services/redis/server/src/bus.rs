@@ -8,11 +8,11 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use synod_engine::NodeId;
+use synod_io::sync::lock;
 use synod_redis_client::{Receiver, encode, reply};
 use synod_redis_durable::Channel;
 use synod_redis_keyspace::command::{Command, Id};
-use synod_engine::NodeId;
-use synod_io::sync::lock;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 

@@ -24,10 +24,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use synod_redis_keyspace::command::{Command, Id};
-use synod_redis_keyspace::{Flags, Protocol, Reply};
 use synod_http::{Caller, Origin};
 use synod_io::sync::lock;
+use synod_redis_keyspace::command::{Command, Id};
+use synod_redis_keyspace::{Flags, Protocol, Reply};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep_until};
 

@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use synod_redis_keyspace::{Protocol, Reply};
 use synod_http::ConnectionSlot;
+use synod_redis_keyspace::{Protocol, Reply};
 use synod_tls::{Stream, send_and_close};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout_at};

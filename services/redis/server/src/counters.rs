@@ -9,8 +9,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::{self, ThreadId};
 
-use synod_redis_keyspace::command::{COMMANDS, Command};
 use synod_io::sync::lock;
+use synod_redis_keyspace::command::{COMMANDS, Command};
 
 /// Scripts can invent codes of errors. Those beyond these limits count as `ERR`.
 const MAX_ERROR_CODES: usize = 128;

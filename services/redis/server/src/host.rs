@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use std::{io, mem};
 
+use synod_io::sync::lock;
 use synod_redis_core::{Picture, Report, ShardId};
 use synod_redis_keyspace::{Config, EventClasses, Keyspace, Now, Policy};
 use synod_redis_scripts::{ScriptCache, Scripts};
-use synod_io::sync::lock;
 use synod_tls::Connector;
 use tokio::sync::watch;
 

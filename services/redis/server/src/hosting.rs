@@ -12,14 +12,14 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_redis_core::{
-    Addresses, DutyInput, Map, MapDuties, Messenger, MessengerEvent, Picture, Received, ShardId,
-};
 use synod_cluster::config::Node;
 use synod_election::failover::hosted::{self, Assignments};
 use synod_engine::{NodeId, Sound};
 use synod_error::{Context, ErrorMessage};
 use synod_http::{Hosted, HttpServer};
+use synod_redis_core::{
+    Addresses, DutyInput, Map, MapDuties, Messenger, MessengerEvent, Picture, Received, ShardId,
+};
 use synod_runtime::solo::User;
 use synod_runtime::{
     AnyNode, AnySeed, DutiesHandle, GroupKind, Handle, Oneshot, Reserved, Resolver,

@@ -3,8 +3,8 @@
 
 use std::panic::AssertUnwindSafe;
 
-use synod_redis_keyspace::Reply;
 use synod_io::panic::{tolerate, tolerate_future};
+use synod_redis_keyspace::Reply;
 use tokio::sync::watch;
 
 /// Whether a panic has hit the copies of a host. Clones share it, and it is never lowered.

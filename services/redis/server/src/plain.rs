@@ -31,11 +31,11 @@ mod transaction;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use synod_redis_keyspace::Reply;
-use synod_redis_keyspace::command::{Command, Id};
 use synod_engine::NodeId;
 use synod_error::{ErrorMessage, message};
 use synod_io::sync::lock;
+use synod_redis_keyspace::Reply;
+use synod_redis_keyspace::command::{Command, Id};
 use tokio::net::TcpStream;
 
 use crate::budget::Charge;

@@ -11,11 +11,11 @@ use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use synod_io::fault::FaultKind;
+use synod_io::file::{Replacement, sync_dir};
 use synod_redis_core::replication::Position;
 use synod_redis_core::{SLOTS, ShardId};
 use synod_redis_keyspace::{Dump, Keyspace, Now};
-use synod_io::fault::FaultKind;
-use synod_io::file::{Replacement, sync_dir};
 
 use crate::host::{Host, now};
 
@@ -109,9 +109,7 @@ pub(crate) fn save(host: &Host, dir: &Path, identity: [u64; 2]) {
 }
 
 /// Reads and deletes the file. A damaged or foreign one is renamed, and gives the copies before the fault.
-///
-/// # Errors
-/// If the file is inaccessible. The host must not serve then, or a later start would load outdated keys.
+/// Fails if the file is inaccessible. The host must not serve then, or a later start would load outdated keys.
 pub(crate) fn load(
     dir: &Path,
     identity: [u64; 2],

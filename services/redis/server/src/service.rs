@@ -1,9 +1,9 @@
 //! The cache: a log with its map, and beside it the engine that elects primaries and carries statuses.
 
-use synod_redis_core::{LINK_MARK, Map, MapDuties};
 use synod_engine::GroupId;
 use synod_error::ErrorMessage;
-use synod_net::{PortProtocol, Port};
+use synod_net::{Port, PortProtocol};
+use synod_redis_core::{LINK_MARK, Map, MapDuties};
 use synod_runtime::{AnySeed, Oneshot};
 use synod_service::{
     Attachment, Base, Front, Offline, OwnPort, Profile, Service, Startup, TableType,

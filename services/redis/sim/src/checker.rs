@@ -4,9 +4,9 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use synod_redis_core::{ShardId, Signal};
 use synod_election::failover::hosted::{Assignment, Loss};
 use synod_engine::{Effect, Invariants, NodeId, Sometimes, Stepped, To, Violation, ensure};
+use synod_redis_core::{ShardId, Signal};
 
 use crate::machine::Machine;
 use crate::message::{Event, Message};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use synod_redis_core::{Map, Members, PlannerConfig, ShardId};
 use synod_engine::{NodeId, Token, Without};
+use synod_redis_core::{Map, Members, PlannerConfig, ShardId};
 use synod_sim::{Plan, Sim};
 
 use crate::checker::Checker;

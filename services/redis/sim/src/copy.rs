@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
 
-use synod_redis_core::replication::{History, Position, Primary, Replica, Settings};
-use synod_redis_core::{Map, Phase, Picture, ShardId};
 use synod_consensus::Epoch;
 use synod_election::failover::Progress;
 use synod_election::failover::hosted::{self, Assignment, CopyReport};
 use synod_engine::{Instant, NodeId, Without};
+use synod_redis_core::replication::{History, Position, Primary, Replica, Settings};
+use synod_redis_core::{Map, Phase, Picture, ShardId};
 use synod_sim::Caller;
 
 use crate::keys::{self, Keys};

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use synod_election::failover::hosted::{self, Assignments, Role};
+use synod_engine::{Engine, Input, LinkState, NodeId, Token, Without};
 use synod_redis_core::{
     CopyReport, HostStatus, Map, Messenger, MessengerEvent, MessengerRequest, Picture, Report,
     ShardId,
 };
-use synod_election::failover::hosted::{self, Assignments, Role};
-use synod_engine::{Engine, Input, LinkState, NodeId, Token, Without};
 use synod_sim::Caller;
 
 use crate::copy::ShardCopy;

@@ -5,10 +5,10 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_redis_core::{Map, Members, Messenger, Planner, PlannerConfig, Signal};
 use synod_consensus::{Index, StateMachine};
 use synod_election::failover::hosted::{self, Assignments};
 use synod_engine::{Corrupt, Embeds, Engine, Input, Instant, NodeId, TaskId, Token, Without};
+use synod_redis_core::{Map, Members, Messenger, Planner, PlannerConfig, Signal};
 use synod_sim::{App, AppContext, Caller};
 
 use crate::host::Host;

@@ -3,10 +3,10 @@
 use std::fmt;
 use std::sync::Arc;
 
-use synod_redis_core::replication::{Ack, Batch, Position, Start};
-use synod_redis_core::{HostStatus, Map, Members, MoveId, ShardId, Signal};
 use synod_election::failover::hosted::{self, Assignment, Assignments};
 use synod_engine::{Class, NodeId};
+use synod_redis_core::replication::{Ack, Batch, Position, Start};
+use synod_redis_core::{HostStatus, Map, Members, MoveId, ShardId, Signal};
 use synod_sim::Caller;
 
 /// A client's command on one key.

@@ -1,8 +1,8 @@
 //! The safety rules that a run can disable, from the three parts that declare them.
 
-use synod_redis_core::replication;
 use synod_election::failover::{self, hosted};
 use synod_engine::Without;
+use synod_redis_core::replication;
 
 /// Selects the same rules from each part's list of names or of meanings.
 macro_rules! selected {

@@ -1,8 +1,8 @@
 //! The connections between a primary and its replicas.
 
-use synod_redis_core::replication::{Ack, Position};
 use synod_election::failover::hosted;
 use synod_engine::NodeId;
+use synod_redis_core::replication::{Ack, Position};
 
 use crate::copy::{Connection, Role, ShardCopy, now_ms};
 use crate::keys::Keys;

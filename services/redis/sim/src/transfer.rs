@@ -3,8 +3,8 @@
 use std::mem;
 use std::ops::Range;
 
-use synod_redis_core::{Import as ImportReport, Move, MoveId, Phase, Picture, ShardId};
 use synod_engine::NodeId;
+use synod_redis_core::{Import as ImportReport, Move, MoveId, Phase, Picture, ShardId};
 
 use crate::copy::{Connection, ShardCopy, now_ms};
 use crate::keys;

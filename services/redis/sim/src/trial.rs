@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_redis_core::PlannerConfig;
 use synod_engine::{NodeId, Without};
+use synod_redis_core::PlannerConfig;
 use synod_sim::{Chance, Mix, Odds, Often, Plan, Rng, Run, Span, Transport, Verdict};
 
 use crate::clients::Promise;
@@ -52,7 +52,6 @@ const RECOVERY: Duration = Duration::from_secs(90);
 
 /// Runs the plan's seed without the given rules. Faults last one millisecond for each of
 /// `plan.max_events`.
-#[must_use]
 pub fn run(plan: Plan, rules: Without) -> Run {
     let mut random = Rng::new(match &plan.chance {
         Chance::Replayed(decisions) => decisions.seed,

@@ -19,7 +19,6 @@ pub(crate) fn is_record(slot: &Keyspace) -> bool {
 
 impl Ring {
     /// The time to live, in milliseconds, of values that are written to this keyspace without one.
-    #[must_use]
     pub fn default_ttl_ms(&self, keyspace: &str) -> Option<u64> {
         self.default_ttl_ms_of(self.keyspace(keyspace)?.0)
     }

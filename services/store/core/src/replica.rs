@@ -109,9 +109,7 @@ struct Meta {
 impl<D: Disk> Replica<D> {
     /// Opens the replica on `disk`. An empty disk gets the incarnation `fresh`, which must never
     /// have been used.
-    ///
-    /// # Errors
-    /// If the disk fails, belongs to another node, or has another format.
+    /// Fails if the disk fails, belongs to another node, or has another format.
     pub fn open(config: Config, mut disk: D, fresh: DiskIncarnation) -> Result<Self, Fault> {
         let format = known_format(&disk)?;
         if format.is_none() {
@@ -173,9 +171,7 @@ impl<D: Disk> Replica<D> {
     }
 
     /// Runs a batch.
-    ///
-    /// # Errors
-    /// If the disk fails. Any part of the batch may have been done.
+    /// Fails if the disk fails. Any part of the batch may have been done.
     pub fn run(&mut self, batch: Batch) -> Result<Done, Fault> {
         let done = self.execute(batch, Release::AfterSync)?;
         if self.config.rules.reply_is_durable() || done.outcomes.is_empty() {
@@ -188,9 +184,7 @@ impl<D: Disk> Replica<D> {
     /// Runs a batch, and leaves its sync to the caller. The engine may get the result's
     /// [preview](Done::take_preview) at once, and the result itself after that sync, in the order of
     /// the batches. Nodes below feature level 7 do not understand the replies that this causes.
-    ///
-    /// # Errors
-    /// If the disk fails. Any part of the batch may have been done.
+    /// Fails if the disk fails. Any part of the batch may have been done.
     pub fn run_unsynced(&mut self, batch: Batch) -> Result<Done, Fault> {
         let done = self.execute(batch, Release::Early)?;
         if core::mem::take(&mut self.must_sync) {
@@ -316,9 +310,7 @@ impl<D: Disk> Replica<D> {
     }
 
     /// The row as it is on disk.
-    ///
-    /// # Errors
-    /// If the disk fails.
+    /// Fails if the disk fails.
     pub fn row_of(&self, keyspace: u8, key: bytes::Bytes) -> Result<Option<Row>, Fault> {
         self.row(&Address::of(keyspace, key))
     }

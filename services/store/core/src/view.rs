@@ -23,7 +23,6 @@ pub struct View {
 /// The last reported state of one node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NodeView {
-    /// The node's id.
     pub node: NodeId,
     /// The node's problem, as a phrase to follow its name.
     pub trouble: Option<String>,
@@ -35,7 +34,6 @@ pub struct NodeView {
 
 impl View {
     /// Whether all nodes are well and repaired, no data moves and no hint waits.
-    #[must_use]
     pub fn is_settled(&self) -> bool {
         let is_well = |node: &NodeView| {
             node.trouble.is_none()

@@ -13,7 +13,6 @@ pub type Asked = (Call, Input);
 /// checker knows which siblings may disappear.
 #[derive(Clone, Debug)]
 pub struct Client {
-    /// The client's keyspace.
     pub keyspace: &'static str,
     /// The prefix of the client's keys.
     prefix: String,
@@ -29,7 +28,6 @@ pub struct Client {
 
 impl Client {
     /// Creates a client that uses quorums. `number` must be unique.
-    #[must_use]
     pub fn new(number: u32, prefix: String) -> Self {
         let (strict, other, read) = Default::default();
         Self {
@@ -63,7 +61,6 @@ impl Client {
     }
 
     /// The final read of a key. Once no hint is left, it must reflect all acknowledged writes.
-    #[must_use]
     pub fn last(&self, key: u64) -> Asked {
         let (operation, tuning) =
             (Operation::Get(self.name(key).into()), Tuning::of(None, Some(Level::All), false));
@@ -84,7 +81,6 @@ impl Client {
 }
 
 /// Translates an answer for the checker. A non-numeric value becomes 0, which no client writes.
-#[must_use]
 pub fn shown(answer: &Answer) -> Output {
     let values = answer.entries.iter().flat_map(|entry| &entry.values);
     Output(values.map(|value| String::from_utf8_lossy(value).parse().unwrap_or(0)).collect())

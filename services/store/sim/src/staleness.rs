@@ -53,7 +53,6 @@ pub struct Staleness {
 ///
 /// # Panics
 /// If the tuning is invalid for five nodes, or `pairs` is 0.
-#[must_use]
 pub fn measure([n, w, r]: [u8; 3], pairs: u32, seed: u64) -> Staleness {
     let config = Config { partition_bits: 4, ..Config::new(NodeId(0)) };
     let plan = Plan { seed, mix: MIX, ..Plan::default() };

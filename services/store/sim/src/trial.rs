@@ -46,7 +46,6 @@ pub const POINTS: &[&str] = &[
 const KEYSPACE: &str = "trial";
 
 /// The run of the plan's seed.
-#[must_use]
 pub fn run(plan: Plan, rules: Without) -> Run {
     // Nodes count on the order of their links.
     let plan = Plan { transport: Transport::Sessions, ..plan };

@@ -147,9 +147,7 @@ pub(crate) fn loopback(hostname: &str) -> Option<IpAddr> {
 
 impl Config {
     /// Reads the settings in `dir`.
-    ///
-    /// # Errors
-    /// A message for the operator if the file is unreadable or invalid.
+    /// The error is a message for the operator if the file is unreadable or invalid.
     pub fn read(dir: &Path) -> Result<Self, String> {
         let bounded = |file: File| io::read_to_string(file.take(MAX_FILE_BYTES as u64 + 1));
         let config = match File::open(dir.join(FILE)).and_then(bounded) {
@@ -205,21 +203,17 @@ impl Config {
     }
 
     /// The policy that a node applies while it is the master.
-    #[must_use]
     pub fn policy(&self) -> Policy {
         self.master
     }
 
     /// The settings for the delivery of files.
-    #[must_use]
     pub fn files(&self) -> &FileSettings {
         &self.files
     }
 
     /// The settings of the DNS server, if any, of a node that listens for clients at `client`.
-    ///
-    /// # Errors
-    /// A message for the operator if the server has no address.
+    /// The error is a message for the operator if the server has no address.
     pub fn dns(&self, client: &str) -> Result<Option<DnsSettings>, String> {
         let Some(dns) = &self.dns else { return Ok(None) };
         let listen = dns.address(client);
@@ -234,7 +228,6 @@ impl Config {
     }
 
     /// Whether a node runs an agent. Only Linux has agents.
-    #[must_use]
     pub fn has_agent(&self) -> bool {
         cfg!(target_os = "linux") && self.agent.enabled
     }

@@ -70,9 +70,7 @@ struct Driver {
 
 /// Runs the agent that its [`Supervisor`](crate::Supervisor) started for `placement`, until `stop`
 /// completes.
-///
-/// # Errors
-/// If the settings or the directory are unusable, or the disk fails.
+/// Fails if the settings or the directory are unusable, or the disk fails.
 pub async fn serve(placement: Placement, stop: impl Future<Output = ()>) -> io::Result<Ending> {
     let config = Config::read(&placement.dir).map_err(io::Error::other)?;
     let home = fs::canonicalize(placement.home())?;

@@ -50,9 +50,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Waits for the agent's start line on standard input, then runs the executor that it specifies.
-///
-/// # Errors
-/// If no line arrives, or the container's record is missing.
+/// Fails if no line arrives, or the container's record is missing.
 pub async fn execute() -> io::Result<()> {
     setsid()?;
     let mut line = String::new();

@@ -20,7 +20,6 @@ const POLL: Duration = Duration::from_millis(20);
 const LOCK_WAIT: Duration = Duration::from_millis(500);
 
 /// The disk space of the agent in `dir`. The cache and the sandboxes of ended containers are reclaimable.
-#[must_use]
 pub fn disk_usage(dir: &Path) -> DiskUsage {
     if unit::is_delegated(dir) {
         let text = std::fs::read(usage_path(dir)).unwrap_or_default();
@@ -58,7 +57,6 @@ pub(crate) fn is_running(record: &Record) -> bool {
 
 /// Ends the containers that the agent in `dir` has left running, and returns their number. They get TERM, and KILL
 /// after the usual grace. Does nothing while the agent runs, or if `keep_tasks` is true.
-#[must_use]
 pub fn end_tasks(dir: &Path) -> usize {
     let home = supervisor::home(dir);
     let Ok(lock) = File::open(home.join(supervisor::LOCK)) else { return 0 };

@@ -46,7 +46,6 @@ pub(crate) struct Launch {
     pub(crate) framework: Json,
     /// The `TaskInfo` of the first task.
     pub(crate) task: Option<Json>,
-    /// The id of that task.
     pub(crate) task_id: Option<TaskId>,
 }
 

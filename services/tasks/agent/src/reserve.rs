@@ -24,9 +24,7 @@ fn published(dir: &Path) -> Option<u64> {
 }
 
 /// Makes the agent in `dir` leave as much free as `reserve` does now. Blocks.
-///
-/// # Errors
-/// If `dir` has no agent, or cannot be written. The agent then keeps to the previous figure.
+/// Fails if `dir` has no agent, or cannot be written. The agent then keeps to the previous figure.
 pub fn publish_reserve(dir: &Path, reserve: &DiskReserve) -> io::Result<()> {
     let free_bytes = DiskReserve::new(FreeSpace::default(), 0).available(dir)?;
     let kept_bytes = free_bytes.saturating_sub(reserve.available(dir)?).max(reserve.kept_bytes());

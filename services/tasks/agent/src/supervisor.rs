@@ -60,7 +60,6 @@ pub struct Placement {
 
 impl Placement {
     /// The placement of an agent on a machine that is no node.
-    #[must_use]
     pub fn new(dir: PathBuf, masters: Vec<String>) -> Self {
         let umask = private::original_umask();
         let cluster = Connector::current().cluster();
@@ -124,7 +123,6 @@ impl Failures {
     }
 
     /// The last failure, unless the next attempt has succeeded.
-    #[must_use]
     pub fn current(&self) -> Option<String> {
         let last = lock(&self.0).clone();
         last.filter(|(until, _)| Instant::now() < *until).map(|(_, why)| why)
@@ -148,9 +146,7 @@ struct Held {
 
 impl Supervisor {
     /// Locks the agent's directory and binds its port, unless a unit has them.
-    ///
-    /// # Errors
-    /// If the directory cannot be used, or another agent has locked it.
+    /// Fails if the directory cannot be used, or another agent has locked it.
     pub async fn take(mut placement: Placement) -> io::Result<Self> {
         if !cfg!(target_os = "linux") {
             return Err(io::Error::other("an agent needs Linux"));

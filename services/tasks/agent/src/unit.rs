@@ -189,9 +189,7 @@ struct Unit {
 
 /// The unit's part: runs the agent in `dir` for the node of the default account, until `stop`
 /// completes or the unit must be started again. Call it before this thread starts any other.
-///
-/// # Errors
-/// If this process is not root, or the directory cannot be taken over.
+/// Fails if this process is not root, or the directory cannot be taken over.
 pub async fn serve_unit(
     dir: &Path,
     accounts: Accounts,

@@ -69,7 +69,6 @@ pub enum StopSignal {
 pub struct Secret {
     /// The environment variable that holds the value, or the path of its file.
     pub variable: String,
-    /// The key.
     pub key: String,
     /// Whether the value is delivered as a file.
     #[serde(default)]

@@ -40,7 +40,6 @@ impl Command {
     }
 
     /// Builds a process that runs the command.
-    #[must_use]
     pub fn process(&self) -> std::process::Command {
         let mut process = std::process::Command::new(&self.program);
         if let Some((name, arguments)) = self.arguments.split_first() {
@@ -71,7 +70,6 @@ pub struct HealthCheck {
     pub delay: Duration,
     /// Interval between checks.
     pub interval: Duration,
-    /// Timeout of one check.
     pub timeout: Duration,
     /// Time after the start during which failures are ignored, unless a check has already passed.
     pub grace: Duration,

@@ -44,9 +44,7 @@ pub enum FromProgram {
 }
 
 /// Sends one frame.
-///
-/// # Errors
-/// If the connection has ended.
+/// Fails if the connection has ended.
 pub async fn send(
     stream: &mut Framed<impl AsyncWrite + Unpin>,
     message: &(impl Serialize + Sync),
@@ -57,9 +55,7 @@ pub async fn send(
 }
 
 /// Receives one frame. Safe to cancel.
-///
-/// # Errors
-/// If the connection has ended, or the frame is invalid.
+/// Fails if the connection has ended, or the frame is invalid.
 pub async fn receive<T: DeserializeOwned>(
     stream: &mut Framed<impl AsyncRead + Unpin>,
 ) -> io::Result<T> {
@@ -68,9 +64,7 @@ pub async fn receive<T: DeserializeOwned>(
 }
 
 /// The connection behind a response with status 101.
-///
-/// # Errors
-/// If the response is no upgrade.
+/// Fails if the response is no upgrade.
 pub async fn upgraded(
     response: crate::http::Response,
 ) -> io::Result<impl AsyncRead + AsyncWrite + Unpin + Send> {

@@ -58,7 +58,6 @@ pub enum Unpacking {
 
 impl Unpacking {
     /// The treatment that the ending of `name` asks for.
-    #[must_use]
     pub fn of_name(name: &str) -> Self {
         match ARCHIVE_ENDINGS.iter().any(|ending| name.ends_with(ending)) {
             true => Self::Archive,
@@ -198,7 +197,6 @@ impl Default for Hasher {
 
 impl Hasher {
     /// The digest of `bytes`.
-    #[must_use]
     pub fn digest(bytes: &[u8]) -> Digest {
         let mut hasher = Self::default();
         hasher.update(bytes);
@@ -211,7 +209,6 @@ impl Hasher {
     }
 
     /// The digest of all bytes.
-    #[must_use]
     pub fn finish(self) -> Digest {
         Digest(self.0.finish().as_ref().try_into().expect("SHA-256 has 32 bytes"))
     }

@@ -18,9 +18,7 @@ pub struct Hosts(Mutex<HashMap<String, (Instant, Vec<SocketAddr>)>>);
 
 impl Hosts {
     /// Connects to a port of `host`. The caller sets the timeout.
-    ///
-    /// # Errors
-    /// If the name is unknown, or no address of it accepts.
+    /// Fails if the name is unknown, or no address of it accepts.
     pub async fn connect(&self, host: &str, port: u16) -> io::Result<TcpStream> {
         let mut addresses = self.resolve(host).await?;
         addresses.iter_mut().for_each(|address| address.set_port(port));
@@ -28,9 +26,7 @@ impl Hosts {
     }
 
     /// The addresses of `host`, with port 0.
-    ///
-    /// # Errors
-    /// If the name is unknown.
+    /// Fails if the name is unknown.
     pub async fn resolve(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
         let known = lock(&self.0).get_mut(host).map(|(since, addresses)| {
             // A single caller renews the entry, so that a slow resolver delays no others. They use the old one.

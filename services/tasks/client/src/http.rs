@@ -43,26 +43,20 @@ impl Ask<'_> {
 
 /// Sends a request to a local process: an agent, or a task for a health check. The caller sets the
 /// timeout.
-///
-/// # Errors
-/// If no response arrives.
+/// Fails if no response arrives.
 pub async fn ask_local(port: u16, path: &str, ask: Ask<'_>) -> io::Result<Response> {
     ask_task((Ipv4Addr::LOCALHOST, port).into(), path, ask).await
 }
 
 /// Like [`ask_local`], at any address.
-///
-/// # Errors
-/// If no response arrives.
+/// Fails if no response arrives.
 pub async fn ask_task(address: SocketAddr, path: &str, ask: Ask<'_>) -> io::Result<Response> {
     let client = Client::new(Connector::default(), Timeouts::new(Duration::MAX, Duration::MAX));
     Ok(client.send(&address.to_string(), &ask.request(path)).await?.into_inner())
 }
 
 /// Reads the whole body of a response.
-///
-/// # Errors
-/// If the body breaks off, or is too long.
+/// Fails if the body breaks off, or is too long.
 pub async fn body(response: Response) -> io::Result<Bytes> {
     let body = Limited::new(response.into_body(), MAX_ANSWER_BYTES).collect().await;
     Ok(body.map_err(io::Error::other)?.to_bytes())
@@ -74,16 +68,13 @@ pub struct Masters(Failover);
 
 impl Masters {
     /// The nodes that serve HTTP at these addresses, `host:port`.
-    #[must_use]
     pub fn new(addresses: Vec<String>) -> Self {
         Self(Failover::new(addresses))
     }
 
     /// Sends a request to the master. Tries the node that last responded, then each node in turn,
     /// following redirects. The request may arrive twice.
-    ///
-    /// # Errors
-    /// If no node is the master, or none answers.
+    /// Fails if no node is the master, or none answers.
     pub async fn ask(&mut self, path: &str, ask: Ask<'_>) -> io::Result<Response> {
         self.send(&ask.request(path)).await
     }

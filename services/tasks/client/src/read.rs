@@ -35,13 +35,11 @@ pub struct Field<'a>(pub &'a str, pub &'a Value);
 
 impl<'a> Field<'a> {
     /// The child field at `key`.
-    #[must_use]
     pub fn at(self, key: &'a str) -> Self {
         Self(key, &self.1[key])
     }
 
     /// Returns the field, or `None` if its value is missing.
-    #[must_use]
     pub fn given(self) -> Option<Self> {
         (!self.1.is_null()).then_some(self)
     }

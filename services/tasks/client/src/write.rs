@@ -44,14 +44,12 @@ fn known_fields(mut object: Value, fields: &str) -> Value {
 }
 
 /// A `FrameworkInfo`. A missing name defaults to the id, and a missing user to the empty string.
-#[must_use]
 pub fn framework_info(framework: &str, json: &str) -> Value {
     let defaults = json!({ "id": id(framework), "name": framework, "user": "" });
     merged(&defaults.to_string(), known_fields(merged(json, Value::Null), FRAMEWORK_FIELDS))
 }
 
 /// The `ExecutorInfo` of a container.
-#[must_use]
 pub fn executor_info(container: &Container) -> Value {
     let (executor, framework) = (id(&container.executor.id), id(&container.framework));
     let ids = json!({ "executor_id": executor, "framework_id": framework });
@@ -73,37 +71,31 @@ pub(crate) fn status_extras(given: &Value) -> Value {
 }
 
 /// The name of a state.
-#[must_use]
 pub fn state(state: State) -> &'static str {
     STATES[state as usize].1
 }
 
 /// `{"value": name}`.
-#[must_use]
 pub fn id(name: &str) -> Value {
     json!({ "value": name })
 }
 
 /// A number from its thousandths.
-#[must_use]
 pub fn units(thousandths: u64) -> f64 {
     thousandths as f64 / 1e3
 }
 
 /// A `DurationInfo` or a `TimeInfo`.
-#[must_use]
 pub fn nanoseconds(ms: u64) -> Value {
     json!({ "nanoseconds": ms.saturating_mul(1_000_000) })
 }
 
 /// 16 bytes in base64.
-#[must_use]
 pub fn uuid(uuid: u128) -> String {
     BASE64_STANDARD.encode(uuid.to_be_bytes())
 }
 
 /// An event or an answer of this type, with `body` under the same name in small letters.
-#[must_use]
 pub fn typed(kind: &str, body: Value) -> Value {
     let mut typed = json!({ "type": kind });
     typed[kind.to_lowercase()] = body;
@@ -111,7 +103,6 @@ pub fn typed(kind: &str, body: Value) -> Value {
 }
 
 /// An object that was passed on, with the keys of `more` that are not null.
-#[must_use]
 pub fn merged(json: &str, more: Value) -> Value {
     let mut object: serde_json::Map<_, _> = serde_json::from_str(json).unwrap_or_default();
     if let Value::Object(more) = more {
@@ -121,13 +112,11 @@ pub fn merged(json: &str, more: Value) -> Value {
 }
 
 /// An object without the keys that are null: protobuf's JSON leaves out what is not set.
-#[must_use]
 pub fn sparse(object: Value) -> Value {
     merged("{}", object)
 }
 
 /// A list of `Resource`, perhaps allocated to a role. Reservations are in the form that a framework asked for.
-#[must_use]
 pub fn resources(resources: &Resources, allocated: Option<&str>, is_refined: bool) -> Value {
     let one = |Resource { name, role, amount }: &Resource| {
         let mut one = match amount {
@@ -159,21 +148,18 @@ pub fn resources(resources: &Resources, allocated: Option<&str>, is_refined: boo
 }
 
 /// A list of `Attribute`.
-#[must_use]
 pub fn attributes(agent: &AgentInfo) -> Value {
     let one = |(name, value)| json!({ "name": name, "type": "TEXT", "text": { "value": value } });
     agent.shown_attributes().into_iter().map(one).collect()
 }
 
 /// An `AgentInfo`.
-#[must_use]
 pub fn agent(agent: &AgentId, info: &AgentInfo) -> Value {
     let resources = resources(&info.resources, None, false);
     json!({ "id": id(agent), "hostname": info.hostname, "resources": resources, "attributes": attributes(info) })
 }
 
 /// A `TaskStatus`.
-#[must_use]
 pub fn status(task: &str, agent: Option<&str>, executor: Option<&str>, status: &Status) -> Value {
     let source = match status.source {
         Source::Master => "SOURCE_MASTER",

@@ -44,7 +44,6 @@ impl MasterClocks {
     }
 
     /// Whether the newest master must be replaced before it gets another input.
-    #[must_use]
     pub fn has_stepped(&self, now: Reading) -> bool {
         let master_ms = self.0.front().map(|(_, start)| start.continued_ms(now));
         master_ms.is_some_and(|master_ms| master_ms.abs_diff(now.wall_ms) >= STEP_MS)

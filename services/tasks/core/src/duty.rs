@@ -94,7 +94,6 @@ impl Replicated {
     }
 
     /// Keeps the contents of submitted files in `storage`, instead of in memory. The state must be empty.
-    #[must_use]
     pub fn with_storage(self, storage: Arc<dyn PieceStorage>) -> Self {
         Self { files: Arc::new(FileStore::with_storage(storage)), ..self }
     }
@@ -267,7 +266,6 @@ pub enum DutyInput {
         /// The current time, in milliseconds since 1970.
         now_ms: u64,
     },
-    /// An input to the master.
     Master(Input),
 }
 
@@ -288,7 +286,6 @@ pub struct Duty {
 impl Duty {
     /// The master's view, for simulations. Unlike the answer to [`Input::Look`], it may show
     /// changes that are not committed, and it may be that of a deposed leader.
-    #[must_use]
     pub fn cluster(&self) -> Option<&Cluster> {
         self.master.as_ref().map(Master::cluster)
     }

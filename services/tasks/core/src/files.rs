@@ -67,7 +67,6 @@ pub enum FileCommand {
 
 impl FileCommand {
     /// The log entry for the command. `contents` is empty except for [`Fill`](Self::Fill).
-    #[must_use]
     pub fn encoded(&self, contents: &[u8]) -> Bytes {
         let mut head = Vec::new();
         encode(self, &mut head);
@@ -162,7 +161,6 @@ impl FileStore {
     }
 
     /// The size of all files, including the pieces that have not arrived yet.
-    #[must_use]
     pub fn used_bytes(&self) -> u64 {
         self.used_bytes
     }
@@ -173,27 +171,23 @@ impl FileStore {
     }
 
     /// The command that removes a file, if it is declared with other pieces than these.
-    #[must_use]
     pub fn removal_if_different(&self, file: Digest, pieces: &[PieceId]) -> Option<FileCommand> {
         let stored = self.files.get(&file).filter(|stored| *stored.pieces != *pieces)?;
         Some(FileCommand::Remove { file, used_ms: stored.used_ms })
     }
 
     /// The pieces that a file still lacks; `None` if it is not declared.
-    #[must_use]
     pub fn missing(&self, file: &Digest) -> Option<Vec<PieceId>> {
         let pieces = self.files.get(file)?.pieces.iter().copied();
         Some(pieces.filter(|piece| self.pieces[piece].contents.is_none()).collect())
     }
 
     /// The contents of a complete file.
-    #[must_use]
     pub fn contents(&self, file: &Digest) -> Option<Vec<Bytes>> {
         Some(self.pieces(file)?.iter().map(|(_, piece)| piece.read()).collect())
     }
 
     /// The pieces of a complete file, each with its length, for a reader that needs one at a time.
-    #[must_use]
     pub fn pieces(&self, file: &Digest) -> Option<Vec<(u32, Arc<dyn StoredPiece>)>> {
         let pieces = self.files.get(file)?.pieces.iter();
         pieces.map(|id| Some((id.bytes, self.pieces[id].contents.clone()?))).collect()

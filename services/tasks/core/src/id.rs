@@ -83,9 +83,7 @@ impl fmt::Display for ContainerId {
 pub struct Link(pub u64);
 
 /// Checks a name that a client chose.
-///
-/// # Errors
-/// If the name is empty, is longer than 255 bytes, or has control characters.
+/// Fails if the name is empty, is longer than 255 bytes, or has control characters.
 pub fn check_name(what: &str, name: &str) -> Result<(), String> {
     if (1..=255).contains(&name.len()) && !name.contains(char::is_control) {
         return Ok(());

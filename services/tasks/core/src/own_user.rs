@@ -21,20 +21,17 @@ pub const APP_UIDS: Range<u32> = 0x7100_0000..0x7d00_0000;
 pub const FRAMEWORK_UIDS: Range<u32> = APP_UIDS.end..0x7f00_0000;
 
 /// The name of the user that `random` selects from `uids`.
-#[must_use]
 pub fn name(uids: Range<u32>, random: u64) -> String {
     format!("{REQUEST}:{}", uids.start + random as u32 % (uids.end - uids.start))
 }
 
 /// The uid in a [`name`].
-#[must_use]
 pub fn uid(name: &str) -> Option<u32> {
     let uid = name.strip_prefix(REQUEST)?.strip_prefix(':')?.parse().ok()?;
     is_uid(uid).then_some(uid)
 }
 
 /// Whether a uid is that of an app or of a framework.
-#[must_use]
 pub fn is_uid(uid: u32) -> bool {
     (APP_UIDS.start..FRAMEWORK_UIDS.end).contains(&uid)
 }
@@ -48,7 +45,6 @@ impl AppSpec {
 
 impl AgentInfo {
     /// Whether the agent can run an app as a user of the app's own.
-    #[must_use]
     pub fn has_app_users(&self) -> bool {
         self.isolation.split(", ").any(|entry| entry == ISOLATION)
     }

@@ -91,7 +91,6 @@ pub struct Admission {
 pub struct Registry {
     /// A random cluster id from the first master, by which agents detect a different cluster.
     pub cluster: Option<u64>,
-    /// All frameworks.
     pub frameworks: BTreeMap<FrameworkId, Arc<FrameworkInfo>>,
     /// The removal time of each framework that has no scheduler.
     pub deadlines_ms: BTreeMap<FrameworkId, u64>,
@@ -103,7 +102,6 @@ pub struct Registry {
     pub weights: BTreeMap<Role, u64>,
     /// The most that a role may hold of each scalar, in thousandths.
     pub quotas: BTreeMap<Role, Vec<(Text, u64)>>,
-    /// All apps.
     pub apps: BTreeMap<AppName, Arc<App>>,
     /// Number of tasks launched for apps, used to number the next one.
     pub launches: u64,
@@ -376,7 +374,6 @@ impl Registry {
     }
 
     /// The weight of a role, in thousandths.
-    #[must_use]
     pub fn weight(&self, role: &Role) -> u64 {
         self.weights.get(role).copied().unwrap_or(1_000)
     }

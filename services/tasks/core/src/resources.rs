@@ -34,13 +34,11 @@ pub struct Resource {
 
 impl Resource {
     /// An unreserved scalar, in thousandths.
-    #[must_use]
     pub fn scalar(name: &str, thousandths: u64) -> Self {
         Self { name: name.into(), role: None, amount: Amount::Scalar(thousandths) }
     }
 
     /// An unreserved, inclusive range of ports.
-    #[must_use]
     pub fn ports(first: u32, last: u32) -> Self {
         Self { name: "ports".into(), role: None, amount: Amount::Ranges([(first, last)].into()) }
     }
@@ -68,13 +66,11 @@ impl Resources {
     }
 
     /// Whether there are none.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Thousandths of this scalar, reserved or not.
-    #[must_use]
     pub fn scalar(&self, name: &str) -> u64 {
         self.scalars()
             .filter(|(other, _)| *other == name)
@@ -89,7 +85,6 @@ impl Resources {
         })
     }
 
-    /// All ports.
     pub fn ports(&self) -> impl Iterator<Item = u32> {
         let ranges = self.iter().flat_map(|resource| match &resource.amount {
             Amount::Ranges(ranges) if &*resource.name == "ports" => &ranges[..],
@@ -155,7 +150,6 @@ impl Resources {
     }
 
     /// The remainder after subtracting `less`.
-    #[must_use]
     pub fn without(&self, less: &Self) -> Self {
         let mut rest = self.clone();
         rest.subtract(less);
@@ -163,7 +157,6 @@ impl Resources {
     }
 
     /// Whether all of `part` is here, with the same reservations.
-    #[must_use]
     pub fn contains(&self, part: &Self) -> bool {
         part.without(self).is_empty()
     }
@@ -178,13 +171,11 @@ impl Resources {
     }
 
     /// Returns these amounts reserved for `role`, or unreserved for `None`.
-    #[must_use]
     pub fn reserved_for(&self, role: Option<&Role>) -> Self {
         self.iter().map(|resource| Resource { role: role.cloned(), ..resource.clone() }).collect()
     }
 
     /// The resources that `role` may use.
-    #[must_use]
     pub(crate) fn usable_by(&self, role: &Role) -> Self {
         Self(
             self.iter()
@@ -195,7 +186,6 @@ impl Resources {
     }
 
     /// The scalars without their reservations: what can be added up over agents.
-    #[must_use]
     pub fn quantities(&self) -> Self {
         let scalars = self.iter().filter(|resource| matches!(resource.amount, Amount::Scalar(_)));
         scalars.map(|resource| Resource { role: None, ..resource.clone() }).collect()
@@ -229,7 +219,6 @@ impl Resources {
     }
 
     /// The largest share that these quantities have of any of `total`, in billionths.
-    #[must_use]
     pub fn dominant_share(&self, total: &Self) -> u64 {
         let shares = self.scalars().filter_map(|(name, value)| {
             (u128::from(value) * WHOLE).checked_div(total.scalar(name).into())

@@ -35,14 +35,12 @@ pub(crate) struct Kept {
 
 impl App {
     /// The number of instances that the app had before a restore, if it has been stopped since.
-    #[must_use]
     pub fn former_instances(&self) -> Option<u32> {
         self.extras.kept.former_instances
     }
 
     /// The number of instances that a restored copy of the app should get. A job has none, because
     /// it may have ended after the backup, and must not run twice.
-    #[must_use]
     pub fn instances_to_resume(&self) -> Option<u32> {
         let is_running = self.instances > 0 && !self.is_over() && !self.is_job();
         is_running.then_some(self.instances).or(self.former_instances())
@@ -63,14 +61,12 @@ impl App {
     }
 
     /// The versions that a rollback can name, the latest first.
-    #[must_use]
     pub fn earlier_versions(&self) -> Vec<u32> {
         let versions = self.kept_versions().into_iter().map(|kept| kept.definition.version);
         versions.filter(|version| *version != self.version()).collect()
     }
 
     /// The version at which a rollback ends if it names none.
-    #[must_use]
     pub fn rollback_version(&self) -> Option<u32> {
         if self.is_in(RolloutState::RollingBack) {
             return Some(self.version());

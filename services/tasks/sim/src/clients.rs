@@ -78,7 +78,12 @@ impl Host<'_, '_> {
     }
 
     /// Handles the agent's answer. Denials are lost.
-    pub(crate) fn note_confirmed(&mut self, number: usize, claims: Vec<PortBinding>, asked_ms: u64) {
+    pub(crate) fn note_confirmed(
+        &mut self,
+        number: usize,
+        claims: Vec<PortBinding>,
+        asked_ms: u64,
+    ) {
         let known = &mut self.world.machines[number].clients.claims;
         known.extend(claims.into_iter().map(|claim| (claim, Some(asked_ms))));
     }

@@ -119,7 +119,6 @@ impl Machine {
     }
 
     /// The number of executors that run on this machine.
-    #[must_use]
     pub fn executor_count(&self) -> usize {
         self.executors.len()
     }

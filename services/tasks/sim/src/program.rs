@@ -17,7 +17,6 @@ pub enum Program {
 
 impl Program {
     /// An app of this program. Different `build`s are different versions.
-    #[must_use]
     pub fn app(self, name: &str, instances: u32, build: u64) -> AppSpec {
         let json = format!(r#"{{"program":"{self:?}","build":{build}}}"#).into();
         AppSpec { json, ..app(name, instances) }
@@ -33,7 +32,6 @@ impl Program {
 }
 
 /// Update settings with times that suit a simulation.
-#[must_use]
 pub fn settings(parallel: u32, max_unavailable: u32) -> UpdateSettings {
     let mut settings = UpdateSettings::default();
     (settings.parallel, settings.max_unavailable) = (parallel, max_unavailable);

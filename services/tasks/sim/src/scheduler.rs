@@ -66,7 +66,6 @@ impl Scheduler {
 }
 
 /// A custom executor that uses one core.
-#[must_use]
 pub fn executor() -> ExecutorSpec {
     ExecutorSpec {
         id: "e".into(),
@@ -77,7 +76,6 @@ pub fn executor() -> ExecutorSpec {
 }
 
 /// A command task.
-#[must_use]
 pub fn task(id: &str, agent: &AgentId, resources: Resources) -> TaskSpec {
     TaskSpec {
         id: id.into(),

@@ -36,7 +36,6 @@ const RETRY: Duration = Duration::from_secs(1);
 const MAX_ATTEMPTS: usize = 30;
 
 /// This many cores and MiB of memory.
-#[must_use]
 pub fn resources(cpus: u64, mem: u64) -> Resources {
     [Resource::scalar("cpus", 1_000 * cpus), Resource::scalar("mem", 1_000 * mem)]
         .into_iter()
@@ -44,7 +43,6 @@ pub fn resources(cpus: u64, mem: u64) -> Resources {
 }
 
 /// An app whose instances use one core each and are always restarted.
-#[must_use]
 pub fn app(name: &str, instances: u32) -> AppSpec {
     AppSpec {
         name: name.into(),
@@ -105,19 +103,16 @@ impl Simulation {
     }
 
     /// Starts one master node and machines with these resources, without faults.
-    #[must_use]
     pub fn new(machines: &[Resources]) -> Self {
         Self::with_stopped_agents(machines, &[])
     }
 
     /// Like [`new`](Self::new), but the agents in `stopped` do not register until they are started.
-    #[must_use]
     pub fn with_stopped_agents(machines: &[Resources], stopped: &[usize]) -> Self {
         Self::scripted(machines, stopped, |_| {})
     }
 
     /// Like [`new`](Self::new), with one machine of four cores for each rack and host name.
-    #[must_use]
     pub fn with_topology(places: &[(&str, &str)]) -> Self {
         Self::scripted(&vec![resources(4, 4_000); places.len()], &[], |world| {
             let machines = world.machines.iter_mut().zip(places);
@@ -126,7 +121,6 @@ impl Simulation {
     }
 
     /// Like [`new`](Self::new), with other timeouts than [`POLICY`].
-    #[must_use]
     pub fn with_policy(machines: &[Resources], policy: Policy) -> Self {
         Self::scripted(machines, &[], |world| {
             let empty = Replicated::new(policy);
@@ -150,7 +144,6 @@ impl Simulation {
     }
 
     /// Starts machines with four cores each, and a framework whose scheduler keeps its offers.
-    #[must_use]
     pub fn with_framework(machines: usize) -> Self {
         let mut simulation = Self::new(&vec![resources(4, 4_000); machines]);
         simulation.add_framework("*", None);
@@ -158,13 +151,11 @@ impl Simulation {
     }
 
     /// The machines, frameworks and schedulers.
-    #[must_use]
     pub fn world(&self) -> Ref<'_, World> {
         self.world.borrow()
     }
 
     /// Mutable access to the machines, frameworks and schedulers.
-    #[must_use]
     pub fn world_mut(&self) -> RefMut<'_, World> {
         self.world.borrow_mut()
     }
@@ -230,9 +221,7 @@ impl Simulation {
     }
 
     /// Sends an operator's request.
-    ///
-    /// # Errors
-    /// The master's refusal.
+    /// Errors: the master's refusal.
     pub fn order(&mut self, order: &Order) -> Result<(), Refusal> {
         let reply = self.ask(&|link| Input::Order(link, order.clone()));
         self.pass(STEP_MS);
@@ -254,7 +243,6 @@ impl Simulation {
     }
 
     /// The id of a machine's agent, which must be running.
-    #[must_use]
     pub fn agent_id(&self, machine: usize) -> AgentId {
         let agent = self.sim.engine(Machine::node(machine)).and_then(|node| node.agent.as_ref());
         agent.expect("the agent is running").id().clone()
@@ -349,7 +337,6 @@ impl Simulation {
     }
 
     /// The sorted ids of all running tasks.
-    #[must_use]
     pub fn running(&self) -> Vec<String> {
         let world = self.world();
         let tasks = world.machines.iter().flat_map(Machine::running);
@@ -357,19 +344,16 @@ impl Simulation {
     }
 
     /// The number of tasks that run on each machine.
-    #[must_use]
     pub fn tasks_per_machine(&self) -> Vec<usize> {
         self.world().machines.iter().map(|machine| machine.running().count()).collect()
     }
 
     /// The commands in the log.
-    #[must_use]
     pub fn commands(&self) -> Vec<Bytes> {
         self.world().log.commands.clone()
     }
 
     /// The number of tasks that executors have received so far.
-    #[must_use]
     pub fn launch_count(&self) -> usize {
         self.world().checker.launched.len()
     }
@@ -393,7 +377,6 @@ impl Simulation {
     }
 
     /// The master's reply to a call, if it has replied.
-    #[must_use]
     pub fn reply(&self, call: Link) -> Option<Result<(), Refusal>> {
         match self.world().replies.get(&call)? {
             Output::Reply(result) => Some(result.clone()),
@@ -422,7 +405,6 @@ impl Simulation {
     }
 
     /// The states that the first framework has received for a task, without repeated updates.
-    #[must_use]
     pub fn states(&self, id: &str) -> Vec<State> {
         let (mut seen, world) = (BTreeSet::new(), self.world());
         let updates = world.frameworks[0].updates.iter().filter(|(task, status)| {
@@ -432,7 +414,6 @@ impl Simulation {
     }
 
     /// The reason and message of the last update that the first framework has received.
-    #[must_use]
     pub fn last_reason(&self) -> String {
         let world = self.world();
         let (_, status) = world.frameworks[0].updates.last().expect("an update has arrived");

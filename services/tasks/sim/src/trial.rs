@@ -69,7 +69,6 @@ const UPDATE_SECONDS: usize = 60;
 pub(crate) const SURVIVES_BROKEN_MACHINE: &str = "one broken machine does not fail an update";
 
 /// Runs the plan's seed with these `rules`.
-#[must_use]
 pub fn run(plan: Plan, rules: Without) -> Run {
     let is_supported = TRANSPORTS.contains(&plan.transport);
     let mut simulation =

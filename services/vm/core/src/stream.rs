@@ -32,13 +32,11 @@ impl StreamId {
     /// The write-back of the guest's folders. Each output is an encoded [`Piece`](crate::Piece),
     /// and each input a [`WriterReply`](crate::WriterReply).
     pub const CHANGES: Self = Self(3);
-    /// The first connection.
     pub const FIRST_CONNECTION: Self = Self(4);
     /// The first connection that a replica holds itself, without a relay.
     pub const FIRST_DIRECT: Self = Self(1 << 63);
 
     /// The first connection of a relay. Each relay has its own range of 2^40 numbers.
-    #[must_use]
     pub fn first_of(relay: NodeId) -> Self {
         Self((relay.0 << 40) % Self::FIRST_DIRECT.0 + Self::FIRST_CONNECTION.0)
     }
@@ -100,7 +98,6 @@ const OVERHEAD_BYTES: usize = 8;
 
 impl Inbound {
     /// Whether the input comes from a relay, which numbers it and sends it again after a failover.
-    #[must_use]
     pub fn is_relayed(&self) -> bool {
         match self {
             Self::Connected(id, _)
@@ -131,7 +128,6 @@ impl Inbound {
 
 impl Outbound {
     /// Whether the output goes to a relay. Only these outputs are numbered, and kept until delivery.
-    #[must_use]
     pub fn is_relayed(&self) -> bool {
         match self {
             Self::Data(id, _) | Self::End(id) | Self::Close(id) | Self::Credit(id, _) => {
@@ -171,7 +167,6 @@ pub enum Ending {
 
 impl Ending {
     /// Whether the guest has trapped, or has exited with a code other than 0.
-    #[must_use]
     pub fn is_failure(&self) -> bool {
         !matches!(self, Self::Exited(0) | Self::Stopped)
     }

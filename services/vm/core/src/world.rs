@@ -137,7 +137,6 @@ struct Attempt {
 
 impl World {
     /// The world before the guest's first call.
-    #[must_use]
     pub fn new(setup: &Setup) -> Self {
         Self::on_disk(setup, Disk::new(setup.disk_bytes))
     }
@@ -245,9 +244,7 @@ impl World {
 
     /// Ends the run: has the final state compared, then sends the disk changes and the outcome.
     /// Call it again each time the need is served, and never after it has succeeded.
-    ///
-    /// # Errors
-    /// The [`Need`], while it is not done.
+    /// Errors: the [`Need`], while it is not done.
     pub fn finish(&mut self, ending: &Ending, memory: &[u8]) -> Result<Outcome, Need> {
         if self.outcome.is_none() {
             self.hash = hash_chained(self.hash, memory);
@@ -276,9 +273,7 @@ impl World {
     }
 
     /// Consumes the next entry of the log.
-    ///
-    /// # Errors
-    /// [`Divergence`] if the calls since the last entry do not match this entry's checks. The world
+    /// Fails with [`Divergence`] if the calls since the last entry do not match this entry's checks. The world
     /// is then unchanged.
     pub fn take_in(&mut self, entry: &Entry) -> Result<(), Divergence> {
         let (logged, _) = entry.checks.as_chunks();
@@ -300,7 +295,6 @@ impl World {
     }
 
     /// Whether there are outputs to [take](Self::take_outputs).
-    #[must_use]
     pub fn has_outputs(&self) -> bool {
         self.write_back.must_sync_log || !self.outputs.is_empty()
     }
@@ -317,39 +311,33 @@ impl World {
     }
 
     /// The position in the log up to which the guest program has executed.
-    #[must_use]
     pub fn position(&self) -> Position {
         self.position
     }
 
     /// The way the guest has ended, from the first call of [`finish`](Self::finish) on.
-    #[must_use]
     pub fn ending(&self) -> Option<&Ending> {
         self.outcome.as_ref().map(|outcome| &outcome.ending)
     }
 
     /// The number of calls that have returned.
-    #[must_use]
     pub fn calls(&self) -> u64 {
         self.calls
     }
 
     /// The rolling hash of all calls: their arguments, results, and the memory that they read and
     /// wrote.
-    #[must_use]
     pub fn hash(&self) -> u64 {
         self.hash
     }
 
     /// The clocks, as of the last entry.
-    #[must_use]
     pub fn time(&self) -> Time {
         self.time
     }
 
     /// The changes that fill empty folders with the guest's files. `None` if they exceed twice the
     /// size of the disk.
-    #[must_use]
     pub fn changes(&self) -> Option<Vec<Change>> {
         self.disk.contents()
     }

@@ -129,7 +129,6 @@ impl Address {
     }
 
     /// The addresses at which clients reach the guest.
-    #[must_use]
     pub fn listeners(&self) -> Vec<SocketAddr> {
         self.ports.iter().map(|port| SocketAddr::from((self.cidr.ip, *port))).collect()
     }

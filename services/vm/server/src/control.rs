@@ -42,7 +42,6 @@ pub enum Command {
 pub struct Report {
     /// The process id of the member that reports.
     pub pid: u32,
-    /// The id of the member that reports.
     pub member: u64,
     /// The machine's name on the host where it was started.
     pub name: String,
@@ -100,26 +99,22 @@ pub(crate) const NO_ROOM: &str =
 
 impl Report {
     /// Whether the guest waits until the disk of the primary's log has free space.
-    #[must_use]
     pub fn waits_for_room(&self) -> bool {
         self.remarks.iter().any(|(_, remark)| remark == NO_ROOM)
     }
 
     /// Whether the member that reports is the relay.
-    #[must_use]
     pub fn is_from_relay(&self) -> bool {
         self.relay.is_some_and(|relay| relay.id == self.member)
     }
 
     /// The primary's epoch.
-    #[must_use]
     pub fn epoch(&self) -> Option<u64> {
         let Standing::Primary { epoch, .. } = self.primary()?.status.standing else { return None };
         Some(epoch)
     }
 
     /// The reason why a restart could not continue the guest where a stop would leave it.
-    #[must_use]
     pub fn objection_to_stop(&self) -> Option<String> {
         let why = self.primary()?.status.log_stop?;
         Some(format!(
@@ -128,14 +123,12 @@ impl Report {
     }
 
     /// Whether a restart has begun, and has not chosen a log yet.
-    #[must_use]
     pub fn is_waiting_restart(&self) -> bool {
         let is_spare = |replica: &Replica| replica.status.standing == Standing::Spare;
         self.is_restart && !self.has_had_primary && self.replicas.iter().all(is_spare)
     }
 
     /// The replica that is live.
-    #[must_use]
     pub fn primary(&self) -> Option<&Replica> {
         self.replicas
             .iter()
@@ -143,7 +136,6 @@ impl Report {
     }
 
     /// The replica that can go live.
-    #[must_use]
     pub fn backup(&self) -> Option<&Replica> {
         self.replicas.iter().find(|replica| replica.status.standing == Standing::Backup)
     }
@@ -224,7 +216,6 @@ pub async fn attach(
 }
 
 /// Reads standard input on a separate thread.
-#[must_use]
 pub fn typed() -> mpsc::Receiver<Bytes> {
     let (sender, receiver) = mpsc::channel(1);
     std::thread::spawn(move || {

@@ -130,19 +130,16 @@ impl Home {
     }
 
     /// Whether the machine runs or has run.
-    #[must_use]
     pub fn exists(&self) -> bool {
         self.dir.join("lock").exists()
     }
 
     /// Whether the machine has a relay or a replica on this host.
-    #[must_use]
     pub fn is_running(&self) -> bool {
         self.has_relay() || self.has_replicas() && self.members().is_some()
     }
 
     /// Whether a relay of the machine runs on this host.
-    #[must_use]
     pub fn has_relay(&self) -> bool {
         File::open(self.dir.join("lock")).is_ok_and(|lock| lock.try_lock_shared().is_err())
     }
@@ -199,26 +196,22 @@ impl Home {
     }
 
     /// The path of the stored log of the last primary on this host.
-    #[must_use]
     pub fn log(&self) -> PathBuf {
         self.dir.join("log")
     }
 
     /// The path of a detached guest's output.
-    #[must_use]
     pub fn output(&self) -> PathBuf {
         self.dir.join("output")
     }
 
     /// The guest's outcome, if it has ended.
-    #[must_use]
     pub fn outcome(&self) -> Option<Outcome> {
         synod_codec::decode(&fs::read(self.dir.join("outcome")).ok()?).ok()
     }
 
     /// Whether the machine ended without writing its folders back, so that only its log has the
     /// guest's changes.
-    #[must_use]
     pub fn is_unsaved(&self) -> bool {
         !self.is_running() && self.dir.join(UNSAVED).exists()
     }

@@ -93,19 +93,16 @@ enum Failure {
 
 impl Relay {
     /// The addresses to which the guest's clients connect.
-    #[must_use]
     pub fn listeners(&self) -> &[SocketAddr] {
         self.mesh.own.listeners.as_deref().unwrap_or_default()
     }
 
     /// The ticket that a replica needs to join.
-    #[must_use]
     pub fn ticket(&self) -> &Ticket {
         &self.ticket
     }
 
     /// The machine's directory on this host.
-    #[must_use]
     pub fn home(&self) -> &Home {
         &self.mesh.home
     }

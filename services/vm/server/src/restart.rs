@@ -141,7 +141,6 @@ pub fn check_before_failure(home: &Home, busy: &dyn Fn(&str)) -> Result<Option<u
 }
 
 /// The arbiter with which the guest in this home was created, and the guest's ticket.
-#[must_use]
 pub fn arbiter_of(home: &Home) -> Option<(Arbiter, Ticket)> {
     Some((Welcome::load(home)?.arbiter, home.ticket()?))
 }

@@ -57,7 +57,6 @@ impl Task {
     }
 
     /// The task of this process, if a supervisor has started it as a relay.
-    #[must_use]
     pub fn of_this_process() -> Option<Self> {
         let name = std::env::var(TASK).ok()?;
         let all = [Self::Create, Self::Restart, Self::ForcedRestart, Self::Resume];
@@ -74,7 +73,6 @@ pub fn end_with_supervisor() -> Result<()> {
 }
 
 /// Whether a supervisor runs for the guest in this home.
-#[must_use]
 pub fn is_supervised(home: &Home) -> bool {
     let lock = home.ticket().and_then(|ticket| File::open(lock_path(&ticket).ok()?).ok());
     lock.is_some_and(|lock| lock.try_lock_shared().is_err())
@@ -91,13 +89,11 @@ pub fn request_restart_before_failure(home: &Home) -> Result<()> {
 }
 
 /// Whether the home's supervisor has yet to begin a restart from before a failure.
-#[must_use]
 pub fn has_request(home: &Home) -> bool {
     home.dir.join(REWIND).exists()
 }
 
 /// The sentence about a failed guest that its supervisor does not start.
-#[must_use]
 pub fn waits_for_owner(home: &Home) -> Option<String> {
     let (name, ending) = (&home.name, home.failure()?.ending);
     Some(format!(
@@ -141,7 +137,6 @@ fn lock_path(ticket: &Ticket) -> Result<PathBuf> {
 }
 
 /// The names of the given settings that differ from those of the guest that is stored in `home`.
-#[must_use]
 pub fn changed_settings(home: &Home, plan: &Plan) -> Vec<&'static str> {
     let Some(mut stored) = Welcome::load(home) else { return Vec::new() };
     // A guest on one host has its image in its logs.
@@ -243,19 +238,16 @@ impl Group {
     }
 
     /// Sets whether the guest has folders. Only the host with the lowest address creates such a guest.
-    #[must_use]
     pub fn with_folders(self, has_folders: bool) -> Self {
         Self { has_folders, ..self }
     }
 
     /// The guest's home on this host, which may not exist yet.
-    #[must_use]
     pub fn home(&self) -> Home {
         Home::with_ticket(&self.ticket).unwrap_or_else(|| self.named.clone())
     }
 
     /// The key, with the addresses of this host's members.
-    #[must_use]
     pub fn ticket(&self) -> &Ticket {
         &self.ticket
     }

@@ -46,7 +46,6 @@ pub struct Cluster {
 
 impl Cluster {
     /// Creates a cluster in which nothing has started.
-    #[must_use]
     pub fn new(plan: Plan, config: Config, environment: Environment) -> Self {
         let rules = environment.rules;
         let nodes = (0..=REPLICAS).map(NodeId).map(|id| (id, (id, config, rules)));
@@ -57,7 +56,6 @@ impl Cluster {
     }
 
     /// The primary and the backup, if either would survive a crash of the other.
-    #[must_use]
     pub fn pair(sim: &Nodes) -> Option<[NodeId; 2]> {
         sim.engines().find_map(|(primary, engine)| {
             let own = engine.view();
@@ -71,7 +69,6 @@ impl Cluster {
     }
 
     /// The newest relay.
-    #[must_use]
     pub fn relay(&self) -> NodeId {
         self.environment.borrow().relay()
     }
@@ -87,7 +84,6 @@ impl Cluster {
     }
 
     /// Number of log entries that the guest of a replica has consumed.
-    #[must_use]
     pub fn entries(&self, replica: NodeId) -> u64 {
         self.environment.borrow().entries(replica)
     }

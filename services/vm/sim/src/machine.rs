@@ -61,7 +61,6 @@ pub struct Environment {
 
 impl Environment {
     /// An environment whose replicas run without `rules`.
-    #[must_use]
     pub fn new(rules: Without, requests_per_client: u64) -> Self {
         Self { rules, requests_per_client, ..Self::default() }
     }

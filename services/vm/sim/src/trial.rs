@@ -150,7 +150,6 @@ impl Workload<Vm, Machine> for FaultScript {
 ///
 /// Other mixes than [`MIXES`] may leave no relay or crash both replicas, and datagrams may lose inputs.
 /// Such a run is still checked for safety, and is undecided if its guest does not finish.
-#[must_use]
 pub fn run(plan: Plan, rules: Without) -> Run {
     let seed = match &plan.chance {
         Chance::Replayed(decisions) => decisions.seed,

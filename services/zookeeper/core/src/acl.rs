@@ -30,8 +30,6 @@ pub struct Acl {
 }
 
 impl Identity {
-    /// Creates an identity.
-    #[must_use]
     pub fn new(scheme: &str, id: &str) -> Self {
         Self { scheme: scheme.into(), id: id.into() }
     }
@@ -81,21 +79,17 @@ impl Acl {
     pub const ALL: i32 = 31;
 
     /// A list that gives these permissions to everybody.
-    #[must_use]
     pub fn for_anyone(permissions: i32) -> Vec<Self> {
         alloc::vec![Self { permissions, identity: Identity::new("world", "anyone") }]
     }
 
     /// Whether a list lets a caller with these identities read the data and list the children.
-    #[must_use]
     pub fn lets_read(list: &[Self], caller: &[Identity]) -> bool {
         check(list, Self::READ, caller).is_ok()
     }
 
     /// Decodes a list.
-    ///
-    /// # Errors
-    /// If it is cut off.
+    /// Fails if it is cut off.
     pub fn read_list(input: &mut Reader<'_>) -> Result<Vec<Self>, Error> {
         input.list(|input| Ok(Self { permissions: input.int()?, identity: Identity::read(input)? }))
     }

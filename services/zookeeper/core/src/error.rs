@@ -11,7 +11,6 @@ macro_rules! errors {
 
         impl Error {
             /// The error with this code. An unknown code is [`System`](Self::System).
-            #[must_use]
             pub fn of(code: i32) -> Self {
                 match code {
                     $($code => Self::$name,)+

@@ -28,7 +28,6 @@ pub struct Handshake {
 pub struct Welcome {
     /// The granted session timeout.
     pub timeout_ms: i32,
-    /// The session's id.
     pub session: i64,
     /// The session's password.
     pub password: Password,
@@ -38,9 +37,7 @@ pub struct Welcome {
 
 impl Handshake {
     /// Decodes the contents of a frame.
-    ///
-    /// # Errors
-    /// If they are cut off.
+    /// Fails if they are cut off.
     pub fn read(frame: &[u8]) -> Result<Self, Error> {
         let input = &mut Reader(frame);
         let _protocol_version = input.int()?;

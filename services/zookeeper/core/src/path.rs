@@ -13,7 +13,6 @@ pub(crate) fn is_system(path: &str) -> bool {
 }
 
 /// The parent of a path. `None` if the path has no slash. The root is its own parent.
-#[must_use]
 pub fn parent(path: &str) -> Option<&str> {
     path.rfind('/').map(|slash| if slash == 0 { "/" } else { &path[..slash] })
 }

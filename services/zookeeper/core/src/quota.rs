@@ -102,7 +102,6 @@ impl Tree {
     }
 
     /// The paths whose usage is above a soft or a hard limit.
-    #[must_use]
     pub fn exceeded_quotas(&self) -> Vec<String> {
         let is_exceeded = |limited: &&Arc<str>| {
             let usage = self.usage(limited);

@@ -54,9 +54,7 @@ pub struct Directory {
 
 impl Directory {
     /// Lists the files in `dataDir` and `dataLogDir`, or in their folders `version-2`.
-    ///
-    /// # Errors
-    /// If a directory exists and cannot be read.
+    /// Fails if a directory exists and cannot be read.
     pub fn list(data_dir: &Path, log_dir: Option<&Path>) -> Result<Self, Error> {
         let (snapshot_folder, log_folder) = (folder(data_dir), folder(log_dir.unwrap_or(data_dir)));
         let mut misplaced = Vec::new();
@@ -76,13 +74,11 @@ impl Directory {
     }
 
     /// Whether ZooKeeper has stored no transaction here.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.logs.is_empty() && self.files().all(|(zxid, _)| *zxid == 0)
     }
 
     /// Whether there is a snapshot.
-    #[must_use]
     pub fn has_snapshot(&self) -> bool {
         !self.snapshots.is_empty()
     }
@@ -92,28 +88,23 @@ impl Directory {
     }
 
     /// Whether a server has run on `dataDir`. An export has only one snapshot, and no epochs.
-    #[must_use]
     pub fn is_from_server(&self) -> bool {
         self.is_from_ensemble() || !matches!(self.snapshots[..], [] | [(1.., _)])
     }
 
     /// Whether the snapshots show that logs have existed. Only a follower gets a snapshot without a log.
-    #[must_use]
     pub fn has_lost_logs(&self) -> bool {
         self.logs.is_empty() && self.snapshots.len() > 1 && !self.is_from_ensemble()
     }
 
     /// The names of all snapshots and logs, each on a line.
-    #[must_use]
     pub fn listing(&self) -> String {
         let names = self.files().filter_map(|(_, path)| path.file_name()?.to_str());
         names.flat_map(|name| [name, "\n"]).collect()
     }
 
     /// Checks that no file of [`LISTING_FILE`] is gone, unless all are.
-    ///
-    /// # Errors
-    /// If one is. The rest may then look like a whole, older state.
+    /// Fails if one is. The rest may then look like a whole, older state.
     pub(crate) fn check_listing(&self) -> Result<(), Error> {
         let first = fs::read_to_string(self.path.join(LISTING_FILE)).unwrap_or_default();
         let listing = self.listing();
@@ -129,22 +120,18 @@ impl Directory {
     }
 
     /// Whether there is a transaction log.
-    #[must_use]
     pub fn has_log(&self) -> bool {
         !self.logs.is_empty()
     }
 
     /// The highest zxid in the name of a file. It rises whenever ZooKeeper starts and writes.
-    #[must_use]
     pub fn newest_name(&self) -> i64 {
         self.snapshots.iter().chain(&self.logs).map(|(zxid, _)| *zxid).max().unwrap_or(0)
     }
 
     /// Computes the state that ZooKeeper would start with. Changes no file. Also returns a warning for
     /// each damaged snapshot that was passed over.
-    ///
-    /// # Errors
-    /// If a file is in the wrong folder, no snapshot is intact, a later transaction is missing or
+    /// Fails if a file is in the wrong folder, no snapshot is intact, a later transaction is missing or
     /// damaged, the epochs are older than the data, or the zxid is above 2^61.
     pub fn read(&self) -> Result<(State, Vec<Error>), Error> {
         if let Some((_, path)) = self.misplaced.first() {

@@ -70,9 +70,7 @@ struct Links {
 
 /// Checks the certificates and logins of a server that has not started, and writes nothing. Returns
 /// the table `[tls]` for commands on its machine.
-///
-/// # Errors
-/// A message for the operator.
+/// The error is a message for the operator.
 pub fn check_links(
     settings: &[Setting],
     unwritten: &Passwords,

@@ -93,7 +93,6 @@ impl Placement {
 }
 
 /// The step for which this process has restarted, if any.
-#[must_use]
 pub fn pending_step() -> Option<Step> {
     serde_json::from_str(&std::env::var(STEP_VARIABLE).ok()?).ok()
 }
@@ -199,9 +198,7 @@ async fn rejoin_if_replaced(host: &Host, listed: &Ensemble, view: &View) -> Opti
 
 /// Sets the data in `dir` aside, if it is a founder's and this process has restarted to join its
 /// `cluster` as a newcomer.
-///
-/// # Errors
-/// A message for the operator. Nothing was deleted.
+/// The error is a message for the operator. Nothing was deleted.
 pub fn give_up_if_replaced(dir: &Path, cluster: u64) -> Result<(), ErrorMessage> {
     if pending_step() != Some(Step::Join(cluster)) {
         return Ok(());

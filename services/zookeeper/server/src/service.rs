@@ -90,9 +90,7 @@ fn startup_text(up: &Startup<'_>) -> String {
 }
 
 /// The cluster of the stopped node with this directory. `None` if no node has run there.
-///
-/// # Errors
-/// A message for the operator, if the directory is in use or unreadable.
+/// The error is a message for the operator, if the directory is in use or unreadable.
 pub fn stored_cluster(dir: &Path) -> Result<Option<u64>, String> {
     if !dir.exists() {
         return Ok(None);

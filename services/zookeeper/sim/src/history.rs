@@ -89,7 +89,6 @@ impl Call {
     }
 
     /// The path and the data of the request.
-    #[must_use]
     pub fn operands(self, root: &str, session: i64) -> (String, [u8; 8]) {
         match self {
             Self::Set { key, value } => (format!("{root}/{key}"), value.to_be_bytes()),
@@ -100,7 +99,6 @@ impl Call {
     }
 
     /// The request, given its [operands](Self::operands).
-    #[must_use]
     pub fn with<'a>(self, path: &'a str, data: &'a [u8]) -> Request<'a> {
         match self {
             Self::Set { .. } => Request::SetData { path, data: Some(data), version: -1 },
@@ -113,7 +111,6 @@ impl Call {
     }
 
     /// Converts a server's answer, and the events before it.
-    #[must_use]
     pub fn answer(
         self,
         session: i64,
@@ -170,9 +167,7 @@ fn require(
 }
 
 /// Checks a history. The calls of each client must be in the order in which it has sent them.
-///
-/// # Errors
-/// The first guarantee that is broken.
+/// Errors: the first guarantee that is broken.
 pub fn check(calls: &[Operation<Call, Answer>]) -> Result<(), Violation> {
     let answered = calls.iter().filter_map(|Operation { invoked, input, returned, .. }| {
         let returned = returned.as_ref()?;

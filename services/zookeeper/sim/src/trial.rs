@@ -67,13 +67,11 @@ pub(crate) fn logs<L: Wired<Rules = Sound>>(
 }
 
 /// Runs the plan's seed on Raft, without the given rules.
-#[must_use]
 pub fn run(plan: Plan, rules: Without) -> Run {
     run_on(EngineName::Raft, plan, rules)
 }
 
 /// Like [`run`], on any replicated log.
-#[must_use]
 pub fn run_on(engine: EngineName, plan: Plan, rules: Without) -> Run {
     with_engine!(engine, Log => simulate::<Log>(plan, rules))
 }

@@ -35,7 +35,6 @@ impl<L: Wired<Rules = Without, Message: Serialize>> Measured for L {}
 #[derive(Clone)]
 pub(super) struct Setting {
     pub(super) members: u64,
-    /// Duration of a sync.
     pub(super) sync: Duration,
     pub(super) transport: Transport,
     /// Time until both ends detect a broken link.

@@ -7,9 +7,7 @@ use serde_json::{Map, Value, json};
 /// A table of the comparison.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table {
-    /// The table's title.
     pub title: &'static str,
-    /// The column names.
     pub columns: Vec<String>,
     /// The cells of each row.
     pub rows: Vec<Vec<String>>,
@@ -23,7 +21,6 @@ impl Table {
     }
 
     /// The rows as JSON objects. A time such as `2 D + S` becomes counts of delays and syncs.
-    #[must_use]
     pub fn as_json(&self) -> Value {
         let keys: Vec<String> = self.columns.iter().map(|column| key(column)).collect();
         let object = |row: &Vec<String>| {
@@ -35,7 +32,6 @@ impl Table {
 }
 
 /// Converts a heading to a JSON key: `messages/write` becomes `messages_per_write`.
-#[must_use]
 pub fn key(heading: &str) -> String {
     let mut words = heading.to_lowercase().replace('\'', "");
     for what in ["s", "write"] {

@@ -27,7 +27,6 @@ impl Injected {
 
     /// The fault of not keeping the rule called `name`, or none for `nothing`; `None` if there is no
     /// such rule.
-    #[must_use]
     pub fn named(of: Subject, name: &str) -> Option<Self> {
         if name == NOTHING {
             return Some(Self::Nothing);
@@ -36,7 +35,6 @@ impl Injected {
     }
 
     /// The name of the disabled rule.
-    #[must_use]
     pub fn name(self, of: Subject) -> &'static str {
         match self {
             Self::Nothing => NOTHING,
@@ -46,7 +44,6 @@ impl Injected {
     }
 
     /// A description of the disabled rule.
-    #[must_use]
     pub fn meaning(self, of: Subject) -> &'static str {
         let meaning = match self {
             Self::Nothing => "",
@@ -57,7 +54,6 @@ impl Injected {
     }
 
     /// The rules that the protocol keeps, and those that the service on it keeps.
-    #[must_use]
     pub fn rules(self, of: Subject) -> (Without, Without) {
         match self {
             Self::Nothing => (Without::default(), Without::default()),

@@ -31,7 +31,6 @@ pub struct Found {
 impl InjectedBug {
     /// All injected bugs of `subjects`. The rules of the service on the logs are tried on the first
     /// log only.
-    #[must_use]
     pub fn all(subjects: &[Subject]) -> Vec<Self> {
         let first_log = subjects.iter().find(|subject| matches!(subject, Subject::Log(..)));
         let is_new = |bug: &Self| {
@@ -43,20 +42,17 @@ impl InjectedBug {
     }
 
     /// The name of the rule that is disabled.
-    #[must_use]
     pub fn rule(&self) -> &'static str {
         self.injected.name(self.of)
     }
 
     /// A description of the rule.
-    #[must_use]
     pub fn meaning(&self) -> &'static str {
         self.injected.meaning(self.of)
     }
 
     /// Finds the first failing run of `swarm`, and shrinks it for up to `shrinking`. Stops when
     /// `should_continue` returns `false`.
-    #[must_use]
     pub fn find(
         &self,
         swarm: &Swarm,

@@ -19,7 +19,6 @@ type Opened = Result<Box<dyn Cluster>, String>;
 
 /// The lab's entry for the runs of `subject`, to which [`Runs::link`] leads. `open` must call
 /// [`open_in_lab`].
-#[must_use]
 pub fn lab_spec(subject: Subject, open: fn(&Setup) -> Opened) -> Spec {
     Spec {
         origin: Some("swarm"),
@@ -30,9 +29,7 @@ pub fn lab_spec(subject: Subject, open: fn(&Setup) -> Opened) -> Spec {
 }
 
 /// Records the run of one of `subjects` that `setup` describes.
-///
-/// # Errors
-/// If the mix or the rule is unknown.
+/// Fails if the mix or the rule is unknown.
 pub fn open_in_lab(setup: &Setup, subjects: &[Subject]) -> Opened {
     let [mix, transport, bug] = ["mix", "transport", "bug"].map(|name| setup.choice(name));
     let (name, seed, events) = (setup.spec().name, setup.seed(), setup.number("events"));

@@ -24,14 +24,12 @@ pub struct Runs {
 
 impl Runs {
     /// The runs of `subject`, with all its rules enabled.
-    #[must_use]
     pub fn of(subject: Subject) -> Self {
         let max_events = Plan::default().max_events;
         Self { of: subject, mix: None, transport: None, max_events, injected: Injected::Nothing }
     }
 
     /// The plan of one seed.
-    #[must_use]
     pub fn plan(&self, seed: u64) -> Plan {
         let (mixes, transports) = (self.of.mixes(), self.of.transports());
         let turn = (seed % (mixes.len() * transports.len()) as u64) as usize;
@@ -45,7 +43,6 @@ impl Runs {
     }
 
     /// The run of one of these plans.
-    #[must_use]
     pub fn make(&self, plan: Plan) -> Run {
         let seed = plan.seed;
         let mut run = self.injected.run(self.of, plan);
@@ -56,14 +53,12 @@ impl Runs {
     }
 
     /// Like `make`, with a narration in place of the trace.
-    #[must_use]
     pub fn narrate(&self, plan: Plan) -> Run {
         let (run, narration) = narrated(plan, |plan| self.make(plan));
         Run { trace: Some(narration), ..run }
     }
 
     /// The run of one seed.
-    #[must_use]
     pub fn run(&self, seed: u64) -> Report {
         self.report(self.plan(seed))
     }
@@ -74,7 +69,6 @@ impl Runs {
     }
 
     /// Runs one seed twice. Any divergence becomes the verdict.
-    #[must_use]
     pub fn run_twice(&self, seed: u64) -> Report {
         let run = || self.make(Plan { keep_steps: true, ..self.plan(seed) });
         self.guarded(seed, || run().and_again(&run()))
@@ -95,7 +89,6 @@ impl Runs {
     }
 
     /// The command that makes the run of `seed` again.
-    #[must_use]
     pub fn command(&self, seed: u64) -> String {
         let Plan { mix, transport, max_events, .. } = self.plan(seed);
         let (of, mix, transport) = (self.of, mix.name, name_of(transport));
@@ -109,7 +102,6 @@ impl Runs {
     }
 
     /// The lab's command that opens the run of `seed`.
-    #[must_use]
     pub fn link(&self, seed: u64) -> String {
         let Plan { mix, transport, max_events, .. } = self.plan(seed);
         let (of, mix, transport, bug) =
@@ -120,7 +112,6 @@ impl Runs {
     }
 
     /// The run of `seed` in one line, which [`from_words`](Self::from_words) understands.
-    #[must_use]
     pub fn words(&self, seed: u64) -> String {
         let Plan { mix, transport, max_events, .. } = self.plan(seed);
         let (of, transport, injected) = (self.of, name_of(transport), self.injected.name(self.of));
@@ -129,7 +120,6 @@ impl Runs {
 
     /// The run, and its seed, that were put into [`words`](Self::words). `None` unless it is a run
     /// of one of `subjects`.
-    #[must_use]
     pub fn from_words(words: &str, subjects: &[Subject]) -> Option<(Self, u64)> {
         let words: Vec<_> = words.split(' ').collect();
         let [of, seed, mix, transport, max_events, injected] = words[..] else { return None };

@@ -30,7 +30,6 @@ macro_rules! trial {
 
 /// Builds the trial of a service on a log. Sound runs also use the log type with removable rules,
 /// because each further instantiation doubles the compile time.
-#[must_use]
 pub const fn on_log<L, W>(name: &'static str, about: &'static str) -> Trial
 where
     L: Wired + Scripted<Rules = Without>,

@@ -26,13 +26,11 @@ pub struct Shrunk {
 
 /// The smallest run found that has the [verdict](Decisions::ended) of `log`; `None` if not even that
 /// run does, or if it is of none of `subjects`.
-#[must_use]
 pub fn shrink(log: &Decisions, subjects: &[Subject], budget: Budget) -> Option<Shrunk> {
     shrink_while(log, subjects, budget, &|| true)
 }
 
 /// Like `shrink`, but returns the best run so far when `goes_on` returns `false`.
-#[must_use]
 pub fn shrink_while(
     log: &Decisions,
     subjects: &[Subject],

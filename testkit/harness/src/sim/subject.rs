@@ -45,8 +45,6 @@ pub const MIXES: &[Mix] =
 pub(super) const TRANSPORTS: &[Transport] = &[Transport::Sessions, Transport::Datagrams];
 
 impl Subject {
-    /// The subject's name.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Log(engine, _) => engine.name(),
@@ -55,7 +53,6 @@ impl Subject {
     }
 
     /// The subject's name and description, for the command line.
-    #[must_use]
     pub fn possible_value(self) -> Option<PossibleValue> {
         let about = match self {
             Self::Log(engine, service) => {
@@ -67,7 +64,6 @@ impl Subject {
     }
 
     /// The safety rules of the protocol.
-    #[must_use]
     pub fn rules(self) -> &'static [&'static str] {
         match self {
             Self::Log(engine, _) => engine.rules(),
@@ -76,7 +72,6 @@ impl Subject {
     }
 
     /// A description of each protocol rule.
-    #[must_use]
     pub fn meanings(self) -> &'static [&'static str] {
         match self {
             Self::Log(engine, _) => engine.meanings(),
@@ -85,7 +80,6 @@ impl Subject {
     }
 
     /// The safety rules of the service that runs on the log.
-    #[must_use]
     pub fn service_rules(self) -> &'static [&'static str] {
         match self {
             Self::Log(_, service) => service.rules,
@@ -95,7 +89,6 @@ impl Subject {
 
     /// A description of each safety rule of the service that runs on the log. Empty for a protocol
     /// that runs alone.
-    #[must_use]
     pub(crate) fn service_meanings(self) -> &'static [&'static str] {
         match self {
             Self::Log(_, service) => service.meanings,
@@ -104,7 +97,6 @@ impl Subject {
     }
 
     /// Coverage points that a large batch must reach at least once.
-    #[must_use]
     pub fn points(self) -> Vec<&'static str> {
         match self {
             Self::Log(engine, service) => [&service.points.concat()[..], engine.points()].concat(),
@@ -113,7 +105,6 @@ impl Subject {
     }
 
     /// Looks up a fault mix by name, among the subject's own mixes and the shared ones.
-    #[must_use]
     pub fn mix(self, name: &str) -> Option<Mix> {
         let further = match self {
             Self::Log(_, service) => Some(&service.own_mix),
@@ -124,7 +115,6 @@ impl Subject {
     }
 
     /// The fault mixes that this subject's runs cycle through.
-    #[must_use]
     pub fn mixes(self) -> &'static [Mix] {
         match self {
             Self::Log(..) => MIXES,

@@ -55,9 +55,7 @@ pub struct Health {
 
 impl Client {
     /// Creates a client that tries `servers` in order.
-    ///
-    /// # Errors
-    /// If no server has an HTTP address.
+    /// Fails if no server has an HTTP address.
     pub fn new(servers: &[Server]) -> Result<Self, String> {
         let nodes: Vec<String> = servers.iter().filter_map(|server| server.http.clone()).collect();
         if nodes.is_empty() {

@@ -6,7 +6,6 @@ use synod_check::registers::Input;
 use synod_sim::Rng;
 
 /// The name of a key.
-#[must_use]
 pub fn key(number: u64) -> Bytes {
     Bytes::from(format!("k{number}"))
 }

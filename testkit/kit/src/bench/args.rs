@@ -62,7 +62,6 @@ impl LoadArgs {
 }
 
 /// The servers that a benchmark sends requests to.
-#[must_use]
 pub fn servers(target: &Target) -> Vec<Server> {
     match &target.cluster {
         Some(cluster) => cluster.nodes.iter().map(server).collect(),

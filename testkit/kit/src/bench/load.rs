@@ -50,9 +50,7 @@ pub struct Plan {
 
 /// Runs a service's workload until the time is over or `stop` is set. Returns the results and the
 /// measured time.
-///
-/// # Errors
-/// If a connection cannot be made.
+/// Fails if a connection cannot be made.
 pub fn drive<W: Measured>(
     plan: &Plan,
     workload: &Arc<W>,
@@ -199,7 +197,6 @@ pub struct Tally {
 
 impl Tally {
     /// Creates an empty tally.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
@@ -210,7 +207,6 @@ impl Tally {
     }
 
     /// Requests that were done.
-    #[must_use]
     pub fn done(&self) -> u64 {
         self.kinds.values().map(Histogram::len).sum()
     }

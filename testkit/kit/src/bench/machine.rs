@@ -32,9 +32,7 @@ pub struct Machine {
 }
 
 /// Measures this machine, and the disk of `dir`: 64 MiB are written there and removed.
-///
-/// # Errors
-/// If the disk or the loopback cannot be used.
+/// Fails if the disk or the loopback cannot be used.
 pub fn measure(dir: &Path) -> io::Result<Machine> {
     let (syncs, round_trips) = (time_syncs(dir)?, round_trips()?);
     Ok(Machine { syncs, round_trips, stream: stream()?, copy: copy() })
@@ -58,14 +56,12 @@ impl Times {
     }
 
     /// The quantile `share` of the durations, in microseconds.
-    #[must_use]
     pub fn at(&self, share: f64) -> f64 {
         let place = (self.0.len() as f64 * share) as usize;
         self.0.get(place.min(self.0.len() - 1)).map_or(0.0, |nanos| *nanos as f64 / 1_000.0)
     }
 
     /// Number of samples.
-    #[must_use]
     pub fn count(&self) -> usize {
         self.0.len()
     }

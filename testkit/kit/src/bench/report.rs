@@ -10,13 +10,11 @@ use crate::bench::load::{Plan, Tally, histogram};
 const WIDTH: u64 = 40;
 
 /// The throughput of one kind of request, per second.
-#[must_use]
 pub fn per_second(histogram: &Histogram<u64>, time: Duration) -> f64 {
     histogram.len() as f64 / time.as_secs_f64()
 }
 
 /// Draws a histogram with one line per doubling of the latency.
-#[must_use]
 pub fn bars(histogram: &Histogram<u64>) -> Vec<String> {
     let doublings = doublings(histogram);
     let most = doublings.iter().map(|(_, count)| *count).max().unwrap_or(1).max(1);
@@ -47,7 +45,6 @@ fn doublings(histogram: &Histogram<u64>) -> Vec<(u64, u64)> {
 }
 
 /// Converts the results measured during `time` to JSON, with one field for each of `kinds`.
-#[must_use]
 pub fn as_json(kinds: &[&'static str], plan: &Plan, tally: &Tally, time: Duration) -> Value {
     let kind = |histogram: &Histogram<u64>| {
         let us = |quantile| histogram.value_at_quantile(quantile) as f64 / 1_000.0;

@@ -11,9 +11,7 @@ use crate::bench::{Error, Result};
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs a final client that removes the workload's data.
-///
-/// # Errors
-/// If that takes too long.
+/// Fails if that takes too long.
 pub async fn empty<W: Posted + CheckedWorkload>(workload: &W, servers: &[Server]) -> Result<()> {
     let connection = workload.connect(servers, u64::MAX).await.map_err(Error::Unreachable)?;
     let mut client = workload.client(u64::MAX);

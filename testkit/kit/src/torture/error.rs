@@ -23,7 +23,6 @@ pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
     /// The refusal of invalid settings.
-    #[must_use]
     pub fn usage(what: String) -> Self {
         Self::Cluster(synod_cluster::Error::new(synod_cluster::Kind::Usage, what))
     }

@@ -150,9 +150,7 @@ impl<S: Service> Load<S> {
     }
 
     /// Runs one more client, which observes the final state.
-    ///
-    /// # Errors
-    /// The reason, if that client cannot connect or one of its calls fails.
+    /// Errors: the reason, if that client cannot connect or one of its calls fails.
     pub async fn run_final_client(&mut self) -> std::result::Result<(), String> {
         let Shared { service, .. } = &*self.shared;
         let connection = Arc::new(service.connect(&self.servers, FINAL_CLIENT).await?);

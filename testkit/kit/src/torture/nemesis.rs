@@ -91,14 +91,10 @@ impl Kind {
         ),
     ];
 
-    /// The name of this kind.
-    #[must_use]
     pub fn name(self) -> &'static str {
         Self::ALL[self as usize].1
     }
 
-    /// A description of this kind.
-    #[must_use]
     pub fn description(self) -> &'static str {
         Self::ALL[self as usize].2
     }

@@ -13,7 +13,6 @@ use tokio::process::Command;
 /// The `synod` executable, with a working directory that also holds all state of its commands.
 #[derive(Clone, Debug)]
 pub struct Program {
-    /// The path of the executable.
     pub executable: PathBuf,
     /// An absolute path.
     pub dir: PathBuf,
@@ -50,9 +49,7 @@ impl Program {
     }
 
     /// Runs a command to its end. Returns the JSON value that it printed, or `Null`.
-    ///
-    /// # Errors
-    /// The command's error message.
+    /// Errors: the command's error message.
     pub async fn run(&self, arguments: &[&str]) -> Result<Value, String> {
         let output = self.command(arguments).output().await;
         let output = output.map_err(|error| format!("{}: {error}", self.executable.display()))?;

@@ -101,9 +101,7 @@ impl Report {
     }
 
     /// Reads the report in `dir`.
-    ///
-    /// # Errors
-    /// If the file is missing, invalid or of another version.
+    /// Fails if the file is missing, invalid or of another version.
     pub fn read(dir: &Path) -> Result<Self> {
         let path = file(dir);
         let cannot = |why: String| {
@@ -130,7 +128,6 @@ impl Report {
     }
 
     /// Names the service and the nodes that it runs on.
-    #[must_use]
     pub fn title(&self) -> String {
         let (name, nodes) = (&self.service, self.nodes);
         match self.engine {
@@ -147,7 +144,6 @@ impl Report {
     }
 
     /// The worst verdict of all rounds.
-    #[must_use]
     pub fn verdict(&self) -> &Verdict {
         let bad = |round: &&Outcome| !round.verdict.allows_next_round();
         let undecided = |round: &&Outcome| round.verdict != Verdict::Ok;
@@ -156,13 +152,11 @@ impl Report {
     }
 
     /// Total running time, excluding the pauses between resumed runs.
-    #[must_use]
     pub fn elapsed(&self) -> Duration {
         Duration::from_millis(self.elapsed_ms)
     }
 
     /// Sums over all rounds.
-    #[must_use]
     pub fn totals(&self) -> Totals {
         let mut totals = Totals { rounds: self.rounds.len() as u64, ..Totals::default() };
         for second in &self.record.seconds {
@@ -179,13 +173,11 @@ impl Report {
 }
 
 /// The path of the JSON report in `dir`.
-#[must_use]
 pub fn file(dir: &Path) -> PathBuf {
     dir.join("report.json")
 }
 
 /// The path of the HTML page in `dir`.
-#[must_use]
 pub fn page(dir: &Path) -> PathBuf {
     dir.join("report.html")
 }

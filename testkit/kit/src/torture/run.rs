@@ -77,7 +77,6 @@ pub struct NextRound<'a> {
     pub name: String,
     /// Number of keys or files that the clients use at a time.
     pub keys: u64,
-    /// The seed of the round.
     pub seed: u64,
     /// The cluster under torture.
     pub target: &'a Arc<Target>,
@@ -88,9 +87,7 @@ pub struct NextRound<'a> {
 
 impl NextRound<'_> {
     /// The program in the run's subdirectory `name`, which is emptied or created.
-    ///
-    /// # Errors
-    /// If the directory cannot be used.
+    /// Fails if the directory cannot be used.
     pub fn new_dir(&self, name: &str) -> Result<Program> {
         Ok(self.program.in_new_dir(name).map_err(cannot_use(&self.program.dir))?)
     }
@@ -112,9 +109,7 @@ pub struct Torture {
 
 impl Torture {
     /// Creates or reopens the cluster, starts the nodes, and waits until they are healthy.
-    ///
-    /// # Errors
-    /// If the service does not support the plan, setup fails, or the cluster is not healthy within
+    /// Fails if the service does not support the plan, setup fails, or the cluster is not healthy within
     /// a minute. No fault has been injected then.
     pub async fn begin(plan: Plan) -> Result<Self> {
         let mut report = if plan.resume { Report::read(&plan.dir)? } else { Report::new(&plan) };
@@ -155,19 +150,16 @@ impl Torture {
     }
 
     /// The live timeline of the run.
-    #[must_use]
     pub fn timeline(&self) -> &Timeline {
         &self.target.timeline
     }
 
     /// The report of the rounds so far.
-    #[must_use]
     pub fn report(&self) -> &Report {
         &self.report
     }
 
     /// Whether another round should run: time or bits remain, and no round has failed.
-    #[must_use]
     pub fn has_next_round(&self) -> bool {
         let has_work = match self.plan.flags.get(BITS.name) {
             // A run that flips no bit at all is undecided, and would never end.
@@ -182,9 +174,7 @@ impl Torture {
 
     /// Runs the next round and writes the report. The round is shortened by a `stop` request or if
     /// little time remains.
-    ///
-    /// # Errors
-    /// If the clients cannot reach any server, or the report cannot be written.
+    /// Fails if the clients cannot reach any server, or the report cannot be written.
     pub async fn round(&mut self, stop: watch::Receiver<u32>) -> Result<&Outcome> {
         let number = self.report.rounds.len() as u64 + 1;
         let kept = self.plan.dir.join(format!("kept/round-{number}.jsonl"));

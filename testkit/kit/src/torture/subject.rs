@@ -57,7 +57,6 @@ pub struct Subject {
 
 impl Subject {
     /// A service that stores keys on nodes, with the usual faults and defaults.
-    #[must_use]
     pub const fn new(
         name: &'static str,
         about: &'static str,
@@ -81,7 +80,6 @@ impl Subject {
     }
 
     /// The faults that are injected by default.
-    #[must_use]
     pub fn default_faults(&self) -> Vec<Kind> {
         self.faults.iter().copied().filter(|kind| !self.optional_faults.contains(kind)).collect()
     }

@@ -23,7 +23,6 @@ pub enum Resource {
 }
 
 impl Resource {
-    /// All resources.
     pub const ALL: &[Self] =
         &[Self::Disk, Self::Memory, Self::Responses, Self::Connections, Self::Link];
 
@@ -62,15 +61,12 @@ pub struct Endpoint {
 
 impl Endpoint {
     /// The node's HTTP address.
-    #[must_use]
     pub fn http(&self) -> &str {
         self.node.me().http.as_deref().expect("torture gives each node an HTTP address")
     }
 
     /// The address of a service's own port.
-    ///
-    /// # Errors
-    /// If the node has no such port.
+    /// Fails if the node has no such port.
     pub fn port_of(&self, service: &str) -> Result<String, Failed> {
         let profile = self.node.services.profiles().find(|profile| profile.name == service);
         let ports = profile.ok_or("the service is not hosted")?.addresses(&self.node)?;

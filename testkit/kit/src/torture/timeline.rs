@@ -71,7 +71,6 @@ impl Flips {
         ["files", "flipped bits", "while running", "healed", "faults", "reported by the node"];
 
     /// The counts as text, after the name of their kind of file.
-    #[must_use]
     pub fn row(&self, name: &str) -> [String; 6] {
         let Self { bits, bits_while_running, bits_healed, faults, faults_reported } = self;
         let cells: [&dyn ToString; 6] =
@@ -94,7 +93,6 @@ pub struct Gap {
 pub struct Record {
     /// All seconds in which calls ended.
     pub seconds: Vec<Second>,
-    /// All faults.
     pub faults: Vec<Fault>,
     /// The longest interval in which no write completed.
     pub longest_gap: Gap,
@@ -128,7 +126,6 @@ impl Timeline {
     }
 
     /// The running time so far.
-    #[must_use]
     pub fn now(&self) -> Duration {
         self.before + self.begin.elapsed()
     }
@@ -185,7 +182,6 @@ impl Timeline {
 
     /// Returns the number of operations completed in the last recorded second, and the active
     /// faults.
-    #[must_use]
     pub fn progress(&self) -> (u32, Vec<Kind>) {
         let shared = self.lock();
         let done = shared.record.seconds.last().map_or(0, |second| second.done);
@@ -237,7 +233,6 @@ impl Record {
     }
 
     /// Sums up the flipped bits for each kind of file.
-    #[must_use]
     pub fn flips(&self) -> BTreeMap<&str, Flips> {
         let mut sums = BTreeMap::<&str, Flips>::new();
         for (name, flips) in self.faults.iter().flat_map(|fault| &fault.flips) {
@@ -252,7 +247,6 @@ impl Record {
     }
 
     /// Counts the faults of each kind.
-    #[must_use]
     pub fn counts(&self) -> BTreeMap<Kind, usize> {
         let mut counts = BTreeMap::new();
         for fault in &self.faults {

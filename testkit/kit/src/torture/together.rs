@@ -96,7 +96,6 @@ struct Run {
 
 impl Together {
     /// The subject. Its `driver` must call [`Together::new`].
-    #[must_use]
     pub const fn subject(driver: fn() -> Box<dyn Driver>) -> Subject {
         Subject {
             can_attach: false,
@@ -113,7 +112,6 @@ impl Together {
     }
 
     /// Combines those of `subjects` that are tenants.
-    #[must_use]
     pub fn new(mut subjects: Vec<&'static Subject>) -> Self {
         subjects.retain(|subject| subject.tenant.is_some());
         let drivers = subjects.iter().map(|subject| (subject.driver)()).collect();

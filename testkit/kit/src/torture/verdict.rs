@@ -27,7 +27,6 @@ pub enum Verdict {
 
 impl Verdict {
     /// The verdict as one word.
-    #[must_use]
     pub fn word(&self) -> &'static str {
         match self {
             Self::Ok => "ok",
@@ -39,7 +38,6 @@ impl Verdict {
     }
 
     /// The details of the verdict. Empty for `Ok`.
-    #[must_use]
     pub fn details(&self) -> &str {
         match self {
             Self::Ok => "",

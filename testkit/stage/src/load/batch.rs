@@ -26,7 +26,6 @@ pub fn voters(seed: u64) -> impl Iterator<Item = NodeId> + Clone + use<> {
 }
 
 /// Bounds that cause frequent snapshots and retain little of the log.
-#[must_use]
 pub fn short_logs(seed: u64) -> Bounds {
     Bounds {
         snapshot_every: 10 + seed % 90,
@@ -37,7 +36,6 @@ pub fn short_logs(seed: u64) -> Bounds {
 }
 
 /// Like `short_logs`, with small messages and few appends in flight.
-#[must_use]
 pub fn short_logs_and_messages(seed: u64) -> Bounds {
     Bounds {
         max_append_bytes: 64 << (seed % 12),
@@ -47,7 +45,6 @@ pub fn short_logs_and_messages(seed: u64) -> Bounds {
 }
 
 /// Selects faults by seed, so that a batch covers each kind.
-#[must_use]
 pub fn faults(seed: u64) -> (Mix, Transport) {
     match seed % 3 {
         0 => (Mix::DEFAULT, Transport::Sessions),

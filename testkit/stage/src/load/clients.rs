@@ -31,7 +31,6 @@ pub struct Load {
 
 impl Load {
     /// Creates a load of `clients` clients.
-    #[must_use]
     pub fn new(clients: usize) -> Self {
         Self {
             targets: (0..clients).collect(),
@@ -44,13 +43,11 @@ impl Load {
     }
 
     /// Creates a load of `clients` clients and an operator that makes random requests.
-    #[must_use]
     pub fn with_operator(clients: usize) -> Self {
         Self { operator: Some(0), ..Self::new(clients) }
     }
 
     /// Lets the operator also assign priority 0, which forbids a node to lead.
-    #[must_use]
     pub fn with_priority_0(self) -> Self {
         Self { least_priority: 0, ..self }
     }

@@ -14,7 +14,6 @@ use super::ledger::Ledger;
 ///
 /// # Panics
 /// If the next highest node does not become leader.
-#[must_use]
 pub fn messages(n: u64, first: u64) -> [u64; 3] {
     let plan = Plan { mix: Mix::CALM, transport: Transport::Datagrams, ..Plan::default() };
     // Only `first` detects the crash, because the timeout is long.

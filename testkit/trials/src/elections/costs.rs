@@ -57,7 +57,6 @@ impl Costs {
     }
 
     /// The results as JSON.
-    #[must_use]
     pub fn as_json(&self) -> Value {
         let times = self.times.iter().map(|(succession, times)| {
             let Times { missed_ms, led_ms, known_ms } = times;
@@ -72,7 +71,6 @@ impl Costs {
     }
 
     /// The results as tables.
-    #[must_use]
     pub fn figures(&self) -> [Figures; 3] {
         let owned =
             |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();

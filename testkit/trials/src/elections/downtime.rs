@@ -52,7 +52,6 @@ pub struct Downtimes {
 
 impl Downtimes {
     /// Measures `crashes` leader crashes.
-    #[must_use]
     pub fn measure(voting: Voting, range_ms: (u64, u64), crashes: u64) -> Self {
         let (min_ms, max_ms) = range_ms;
         let downtime = match voting {
@@ -65,13 +64,11 @@ impl Downtimes {
     }
 
     /// The given percentile, or `None` if that run elected no leader.
-    #[must_use]
     pub fn percentile(&self, percent: usize) -> Option<Duration> {
         self.sorted[(self.sorted.len() - 1) * percent / 100]
     }
 
     /// The mean, if every run elected a leader.
-    #[must_use]
     pub fn mean(&self) -> Option<Duration> {
         let total: Option<Duration> = self.sorted.iter().copied().sum();
         total.map(|total| total / self.sorted.len() as u32)

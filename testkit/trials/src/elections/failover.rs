@@ -14,7 +14,6 @@ use super::ledger::Ledger;
 ///
 /// # Panics
 /// If the replica does not become primary, or votes were requested before the crash.
-#[must_use]
 pub fn messages(shards: u64) -> [u64; 2] {
     let plan = Plan { mix: Mix::CALM, transport: Transport::Datagrams, ..Plan::default() };
     let nodes = (1..=shards)

@@ -17,20 +17,17 @@ const DELAY: Duration = Duration::from_millis(20);
 ///
 /// # Panics
 /// If they do not elect the highest node.
-#[must_use]
 pub fn together(n: u64, mix: &Mix, seed: u64) -> u64 {
     messages(&rising(n), Duration::ZERO, mix, seed)
 }
 
 /// Counts the messages when every node receives the best vote first, and changes its vote once.
-#[must_use]
 pub fn best_first(n: u64) -> u64 {
     one_by_one(&falling(n))
 }
 
 /// Counts the messages when every node receives the worst vote first, and adopts each better one in
 /// turn.
-#[must_use]
 pub fn worst_first(n: u64) -> u64 {
     one_by_one(&rising(n))
 }

@@ -22,7 +22,6 @@ pub(crate) fn leadership<L: ReplicatedLog>(log: &L) -> Option<Leadership> {
 
 /// Counts Raft's pre-vote and vote messages among `n` nodes: for an election by timeout, and for a
 /// leadership transfer.
-#[must_use]
 pub fn raft(n: u64) -> [u64; 2] {
     let config = |node| {
         let mut config =
@@ -41,7 +40,6 @@ pub fn raft(n: u64) -> [u64; 2] {
 
 /// Counts Multi-Paxos's prepare-phase messages among `n` nodes: for an election by timeout, and for
 /// a leadership transfer.
-#[must_use]
 pub fn multi_paxos(n: u64) -> [u64; 2] {
     let config = |node| {
         let mut config = multi::Config::with_rules(node, (1..=n).map(NodeId), Without::default());
@@ -58,7 +56,6 @@ pub fn multi_paxos(n: u64) -> [u64; 2] {
 
 /// Counts ZAB's discovery and synchronisation messages in a new cluster, from the end of fast
 /// leader election until all nodes follow.
-#[must_use]
 pub fn zab(n: u64) -> u64 {
     let config =
         |node| synod_zab::Config::with_rules(node, (1..=n).map(NodeId), Without::default());

@@ -45,7 +45,6 @@ pub fn know<'a>(engines: impl Iterator<Item = &'a Maximum>, nodes: u64) -> u64 {
 ///
 /// # Panics
 /// If some node never learns the highest id.
-#[must_use]
 pub fn spread(direction: Direction, nodes: u64, seed: u64) -> Spread {
     let plan = Plan { seed, mix: Mix::CALM, transport: Transport::Datagrams, ..Plan::default() };
     let ledger = Ledger::new(|_| "any");

@@ -14,7 +14,6 @@ use super::ledger::Ledger;
 ///
 /// # Panics
 /// If the highest node does not become leader.
-#[must_use]
 pub fn passes(variant: Variant, order: &[u64], starters: &[u64]) -> [u64; 2] {
     let mix = Mix { jitter: Span::NONE, ..Mix::CALM };
     let plan = Plan { mix, transport: Transport::Datagrams, ..Plan::default() };
@@ -41,20 +40,17 @@ pub fn passes(variant: Variant, order: &[u64], starters: &[u64]) -> [u64; 2] {
 }
 
 /// Ids that rise along the ring: the best order for Chang and Roberts.
-#[must_use]
 pub fn rising(n: u64) -> Vec<u64> {
     (1..=n).collect()
 }
 
 /// Ids that fall along the ring: the worst order.
-#[must_use]
 pub fn falling(n: u64) -> Vec<u64> {
     (1..=n).rev().collect()
 }
 
 /// Returns all orders of `n` ids that permute only the first `many`. A ring has no beginning, so `n
 /// - 1` yields every distinct ring.
-#[must_use]
 pub fn orders(n: u64, many: u64) -> Vec<Vec<u64>> {
     let mut all = Vec::new();
     permute(&mut rising(n), many as usize, &mut |order| all.push(order.to_vec()));
@@ -73,7 +69,6 @@ fn permute(order: &mut [u64], many: usize, show: &mut impl FnMut(&[u64])) {
 }
 
 /// Returns `count` random orders of `n` ids.
-#[must_use]
 pub fn some_orders(n: u64, count: usize) -> Vec<Vec<u64>> {
     let mut random = Random::new(1);
     let mut shuffled = || {
@@ -87,7 +82,6 @@ pub fn some_orders(n: u64, count: usize) -> Vec<Vec<u64>> {
 }
 
 /// Sums `passes` over rings of these orders, for Chang and Roberts with all nodes starting.
-#[must_use]
 pub fn passes_of_all(orders: &[Vec<u64>]) -> [u64; 2] {
     let passes = orders.iter().map(|order| passes(Variant::ChangRoberts, order, order));
     passes.fold([0, 0], |sum, passes| [sum[0] + passes[0], sum[1] + passes[1]])

@@ -36,7 +36,6 @@ pub struct Detection {
 
 impl Detection {
     /// Crashes one member after the other, and restarts it when all have noticed.
-    #[must_use]
     pub fn measure(crashes: u32) -> Self {
         let (mut group, mut random, mut mean) = (group(3), Random::new(0), Self::default());
         for _ in 0..crashes {
@@ -61,7 +60,6 @@ impl Detection {
     }
 
     /// Whether the first detection is within 5 % of [`EXPECTED_PERIODS`].
-    #[must_use]
     pub fn agrees(&self) -> bool {
         (self.first_detection / EXPECTED_PERIODS - 1.0).abs() <= 0.05
     }
@@ -85,7 +83,6 @@ pub struct FalseAlarms {
 
 impl FalseAlarms {
     /// Runs the group for `periods` periods.
-    #[must_use]
     pub fn measure(loss_percent: u32, relays: usize, periods: u32) -> Self {
         let (mut group, ppm) = (group(relays), loss_percent * 10_000);
         group.remix(&Mix {

@@ -114,7 +114,6 @@ fn epidemic(seed: u64, direction: Direction, judgement: Judgement, stop: Stop) -
 }
 
 /// Returns the means over `seeds` runs.
-#[must_use]
 pub fn mean(seeds: u64, direction: Direction, judgement: Judgement, stop: Stop) -> Epidemic {
     let mut sum = Epidemic::default();
     for seed in 0..seeds {

@@ -81,7 +81,6 @@ pub const TABLES: [Table; 3] = [
 
 impl Table {
     /// The means for one row of the table.
-    #[must_use]
     pub fn simulate(&self, row: &Row) -> Epidemic {
         let (direction, judgement, stop) = self.variant;
         mean(row.runs, direction, judgement, stop(row.k))
@@ -90,7 +89,6 @@ impl Table {
 
 impl Row {
     /// Whether residue is within the row's tolerance, traffic within 4 % and the last cycle within 5 %.
-    #[must_use]
     pub fn agrees(&self, mean: &Epidemic) -> Option<bool> {
         let figures = [
             (mean.residue, self.residue, self.residue_tolerance?),

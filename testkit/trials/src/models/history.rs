@@ -34,9 +34,7 @@ pub struct Mistake {
 
 impl History {
     /// Parses a history for this model. `size` applies unless the text overrides it.
-    ///
-    /// # Errors
-    /// [`Mistake`] if a line is invalid, the history is for another model, or it has no commands.
+    /// Fails with [`Mistake`] if a line is invalid, the history is for another model, or it has no commands.
     pub fn read(model: &Model, mut size: Size, text: &str) -> Result<Self, Mistake> {
         (size.network, size.is_settled) = (Network::Lanes, false);
         size.budget = ANY_FAULTS;
@@ -69,7 +67,6 @@ impl History {
 
 impl Model {
     /// Formats a trail as a scenario, which the script player for logs also accepts.
-    #[must_use]
     pub fn scenario(&self, size: Size, trail: &Trail) -> String {
         let datagrams = if size.network == Network::Datagrams { "datagrams\n" } else { "" };
         let mut text = format!("engine {}\n{datagrams}nodes {}\n", self.name, size.nodes);
@@ -80,7 +77,6 @@ impl Model {
 
 /// Returns the nodes that consider themselves leader at the end of a standalone election, with
 /// their epochs. `steps` holds the output of each command.
-#[must_use]
 pub fn leaders(steps: &[(String, Vec<String>)]) -> Vec<String> {
     let mut leaders = BTreeMap::new();
     for (command, came) in steps {

@@ -58,7 +58,6 @@ impl<E: Explored, I: Folds<E>> From<Scope<E, I>> for Built {
 
 impl Model {
     /// The lab's entry for the histories of this model.
-    #[must_use]
     pub fn spec(&self) -> Spec {
         let is_log = synod_lab::log::overview(self.name).is_object();
         Spec {
@@ -71,7 +70,6 @@ impl Model {
     }
 
     /// The lab's commands that open a history of this model, with the rule `without` removed.
-    #[must_use]
     pub fn link(&self, size: Size, without: Option<&str>, commands: &[String]) -> String {
         let mut link = format!("open {} from=explore nodes={}", self.name, size.nodes);
         if size.network == Network::Datagrams {
@@ -83,7 +81,6 @@ impl Model {
     }
 
     /// Like [`link`](Self::link), and plays on if the violation comes only after the trail's end.
-    #[must_use]
     pub fn failure_link(&self, size: Size, without: Option<&str>, trail: &Trail) -> String {
         let mut commands = trail.commands.clone();
         if let (End::Late(_), Ok(rules)) =

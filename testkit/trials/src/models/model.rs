@@ -70,13 +70,11 @@ pub static MODELS: [Model; 9] = [
 
 impl Model {
     /// The model of this name.
-    #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         MODELS.into_iter().find(|model| model.name == name)
     }
 
     /// A cluster of this size; with [`Without::default`] one that keeps all rules.
-    #[must_use]
     pub fn cluster(&self, size: Size, rules: Without) -> Exploration {
         (self.scope)(size, rules).exploration
     }

@@ -23,7 +23,6 @@ pub struct Outcome<'a> {
 
 impl Outcome<'_> {
     /// The table header. Rows are printed one by one, because a size may take minutes.
-    #[must_use]
     pub fn heading() -> String {
         let names =
             ["protocol", "nodes", "states", "steps", "depth", "s", "found", "what may happen"];
@@ -31,7 +30,6 @@ impl Outcome<'_> {
     }
 
     /// The result as JSON.
-    #[must_use]
     pub fn as_json(&self) -> Value {
         let Self { model, size, found, seconds } = self;
         let Budget { timeouts, crashes, losses, duplicates, stalls } = size.budget;

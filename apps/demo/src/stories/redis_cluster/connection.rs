@@ -3,8 +3,8 @@
 use std::io;
 use std::time::Duration;
 
-use synod_redis_client::{Connection, reply};
 use synod_cli::exit::Result;
+use synod_redis_client::{Connection, reply};
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use synod_redis_client::reply;
 use synod_error::ErrorMessage;
 use synod_kv_etcd::client::Client;
 use synod_kv_etcd::messages::{AuthRoleAddRequest, AuthRoleListRequest, PutRequest, RangeRequest};
+use synod_redis_client::reply;
 
 use super::site::{Site, ensure, eventually};
 use crate::s3::{S3, elements};

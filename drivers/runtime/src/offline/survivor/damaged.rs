@@ -38,9 +38,7 @@ pub struct Remains<'a> {
 impl Survivor {
     /// Reads what is intact in the locked directory. Changes nothing, except that it completes an
     /// interrupted switch of logs.
-    ///
-    /// # Errors
-    /// If the identity or the list of groups is unusable, or a file cannot be opened.
+    /// Fails if the identity or the list of groups is unusable, or a file cannot be opened.
     pub fn salvage(lock: Lock) -> Result<Self, ForceError> {
         let dir = lock.dir();
         log_switch::finish(dir).map_err(failed(dir))?;
@@ -89,9 +87,7 @@ impl Survivor {
     }
 
     /// The log that the last repair of this directory moved aside, if it is of the same cluster.
-    ///
-    /// # Errors
-    /// As [`salvage`](Self::salvage).
+    /// Errors: as [`salvage`](Self::salvage).
     pub fn before_repair(&self) -> Result<Option<Self>, ForceError> {
         // Earlier releases left no identity there, so the cluster of such files is unknown.
         let aside = repair::last_aside(self.dir());
@@ -104,13 +100,11 @@ impl Survivor {
     }
 
     /// The file and the offset of each part of the log that cannot be read.
-    #[must_use]
     pub fn holes(&self) -> &[(PathBuf, u64)] {
         &self.damage.holes
     }
 
     /// The replicated logs that have a record here, or may have had one.
-    #[must_use]
     pub fn log_groups(&self) -> BTreeSet<GroupId> {
         let named = self.kinds.keys().copied().filter(|_| self.damage.may_lack_tail);
         let groups = self.entries.iter().map(|entry| entry.group).chain(named);
@@ -118,7 +112,6 @@ impl Survivor {
     }
 
     /// The intact records of `group`.
-    #[must_use]
     pub fn remains(&self, group: GroupId) -> Remains<'_> {
         let entries = self.entries.iter().filter(|entry| entry.group == group);
         Remains {
@@ -130,9 +123,7 @@ impl Survivor {
 
     /// Like [`refound`](Self::refound), with the `snapshots` that the new logs name. Also returns the
     /// directory that keeps the old log and snapshots.
-    ///
-    /// # Errors
-    /// [`ForceError`]. The directory has either all old logs or all new ones.
+    /// Fails with [`ForceError`]. The directory has either all old logs or all new ones.
     pub fn refound_merged(
         &self,
         logs: &[NewLog<'_>],

@@ -103,7 +103,6 @@ pub enum IdentityError {
 
 impl IdentityError {
     /// Classifies the failure. `None` if the settings or the release do not fit the directory.
-    #[must_use]
     pub fn kind(&self) -> Option<FaultKind> {
         match self {
             Self::LogGone { .. } => Some(FaultKind::Absent),

@@ -41,7 +41,6 @@ impl VolumeFault {
     }
 
     /// The node's own volume is also absent if another is in its place.
-    #[must_use]
     pub fn kind(&self) -> FaultKind {
         match self.0.cause {
             Cause::Inaccessible(_) => FaultKind::Inaccessible,
@@ -50,13 +49,11 @@ impl VolumeFault {
     }
 
     /// The volume's folder.
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.0.volume.path
     }
 
     /// A description without paths, for callers that are not identified.
-    #[must_use]
     pub fn summary(&self) -> String {
         let name = self.0.volume.name;
         match self.0.cause {

@@ -42,9 +42,7 @@ const ORDERS: [(&str, Order); 6] = [
 
 impl Plan {
     /// Parses a `config.toml` or a `config.py`, in UTF-8 or UTF-16 and with any line endings.
-    ///
-    /// # Errors
-    /// A message that names the problem and its location.
+    /// The error is a message that names the problem and its location.
     pub fn read(bytes: &[u8]) -> Result<Self, ErrorMessage> {
         let text = text(bytes)?;
         let mut names = match (toml::from_str::<Table>(&text), python::assigned(&text)) {

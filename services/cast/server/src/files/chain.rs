@@ -91,9 +91,7 @@ impl Chain {
     }
 
     /// Makes the store for a transfer whose manifest has arrived.
-    ///
-    /// # Errors
-    /// The reason for refusing the transfer.
+    /// Errors: the reason for refusing the transfer.
     pub(crate) fn open(&mut self, id: u64, manifest: Manifest) -> Result<Store, ErrorMessage> {
         let why = match (manifest.segment(), self.current) {
             // A restarted receiver would otherwise take the next stream for the one that it missed.

@@ -71,7 +71,6 @@ pub(crate) enum FromSender {
 pub(crate) struct Offer {
     /// Length of the list of files, which comes first.
     pub(crate) list_bytes: u64,
-    /// The checksum of the list.
     pub(crate) list_checksum: u64,
     /// Total number of blocks in the files.
     pub(crate) blocks: u32,

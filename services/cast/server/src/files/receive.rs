@@ -73,9 +73,7 @@ pub enum Arrival {
 }
 
 /// Receives files until `stop` completes or, with `is_once`, until one transfer has ended.
-///
-/// # Errors
-/// [`Error`], if the receiver cannot listen or cannot write to its folder.
+/// Fails with [`Error`], if the receiver cannot listen or cannot write to its folder.
 pub async fn receive<T>(
     config: &Receiving,
     options: &ReceiveOptions,

@@ -240,9 +240,7 @@ impl Store {
 
     /// Writes consecutive blocks, skipping known ones and those outside any file. Returns whether a
     /// file became complete.
-    ///
-    /// # Errors
-    /// The file that could not be written, and the reason. Its remaining blocks are no longer
+    /// Errors: the file that could not be written, and the reason. Its remaining blocks are no longer
     /// requested.
     pub(crate) fn write(&mut self, first: u32, blocks: &[&[u8]]) -> Result<bool, (Listed, String)> {
         let (mut rest, mut next, mut is_complete) = (blocks, first, false);

@@ -72,9 +72,7 @@ pub enum StreamError {
 /// `config.files` must be empty. A receiver that fails, or joins after the first segment, is listed
 /// as failed, and the others continue. `input` is read on a thread, which may outlive this call by
 /// one read.
-///
-/// # Errors
-/// [`StreamError`]: too few receivers joined, `input` failed, or `stop` completed.
+/// Fails with [`StreamError`]: too few receivers joined, `input` failed, or `stop` completed.
 pub async fn send_stream(
     config: &Sending,
     options: &SendOptions,
@@ -111,9 +109,7 @@ pub async fn send_stream(
 ///
 /// `config.dir` must be empty, `is_once` true and `is_synced` false. `output` is written on a thread,
 /// which may outlive a failed call by two segments.
-///
-/// # Errors
-/// [`StreamError`]: the receiver cannot listen, or did not get and write the whole stream.
+/// Fails with [`StreamError`]: the receiver cannot listen, or did not get and write the whole stream.
 pub async fn receive_stream(
     config: &Receiving,
     options: &ReceiveOptions,

@@ -42,7 +42,6 @@ struct NodeSetup {
     peers: BTreeMap<NodeId, SocketAddr>,
     /// The peers' addresses as configured, before name resolution.
     names: BTreeMap<NodeId, String>,
-    /// The leader timeout.
     leader_timeout: Duration,
     epochs_above: Arc<AtomicU64>,
     options: CampaignOptions,

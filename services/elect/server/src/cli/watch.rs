@@ -40,9 +40,7 @@ pub struct WatchdogArgs {
 }
 
 /// Runs `synod watchdog`: see [`watchdog`].
-///
-/// # Errors
-/// If the command cannot be started, or the address cannot be taken.
+/// Fails if the command cannot be started, or the address cannot be taken.
 pub fn watch(args: &WatchdogArgs) -> Result<Exit> {
     if let Some(parent) = args.parent {
         die_with(parent)?;

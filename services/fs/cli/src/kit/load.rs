@@ -49,9 +49,7 @@ pub struct Phase {
 
 impl Files {
     /// Runs all phases, and passes each to `report` when it ends. A write ends when all copies are durable.
-    ///
-    /// # Errors
-    /// If an operation fails, or a read returns other bytes than were written.
+    /// Fails if an operation fails, or a read returns other bytes than were written.
     pub async fn run(&self, client: &Client, mut report: impl FnMut(Phase)) -> Result<()> {
         let mut rng = Rng::new(1);
         let words = (0..PIECE_BYTES / 8).flat_map(|_| rng.bits().to_le_bytes());
@@ -107,9 +105,7 @@ impl Files {
     }
 
     /// Removes the benchmark's directory, also from the trash.
-    ///
-    /// # Errors
-    /// If the file system does not answer.
+    /// Fails if the file system does not answer.
     pub async fn clean_up(&self, client: &Client) -> Result<()> {
         for change in [Change::Delete { recursive: true }, Change::Purge] {
             match client.change(&self.directory, change).await {

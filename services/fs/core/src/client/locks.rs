@@ -47,7 +47,6 @@ pub struct FileLocks {
 
 impl FileLocks {
     /// No locks.
-    #[must_use]
     pub fn new(file: InodeId, session: SessionId) -> Self {
         Self::with_rules(file, session, Without::default())
     }
@@ -64,7 +63,6 @@ impl FileLocks {
         }
     }
 
-    /// The locks that are held.
     pub fn held(&self) -> &[Lock] {
         &self.locks
     }

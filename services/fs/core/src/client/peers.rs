@@ -44,14 +44,12 @@ pub(crate) enum Distance {
 }
 
 /// The host in `host:port`, without the brackets of an IPv6 address.
-#[must_use]
 pub fn host_of(address: &str) -> &str {
     address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']'])
 }
 
 impl Peers {
     /// Reads and pushes go to the server `near` first, if it has the chunk.
-    #[must_use]
     pub fn new(near: Option<NodeId>) -> Self {
         Self { near, neighbor: near, ..Self::default() }
     }
@@ -123,7 +121,6 @@ impl Peers {
 
     /// Orders `chain` for a push: first the server nearest to the client, and then always the server
     /// nearest to the previous one. Servers at equal distances keep their order.
-    #[must_use]
     pub fn push_order(&self, chain: &[NodeId]) -> Vec<NodeId> {
         let (mut remaining, mut order) = (chain.to_vec(), Vec::with_capacity(chain.len()));
         loop {

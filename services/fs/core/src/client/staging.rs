@@ -46,7 +46,6 @@ impl Spares {
 
 /// The one round under a spare: the mutation for each server of its chain, and the commit that may
 /// follow once all have prepared it. `nonce` is drawn at random.
-#[must_use]
 pub fn round(spare: &Spare, payloads: Vec<Payload>, nonce: u32) -> (Mutation, Commit) {
     let lease = &spare.lease;
     let handle = lease.handle;

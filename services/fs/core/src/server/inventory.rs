@@ -23,19 +23,16 @@ pub struct Inventory {
 
 impl Inventory {
     /// The index of a directory that has files for these chunks.
-    #[must_use]
     pub fn new(present: BTreeSet<Handle>) -> Self {
         Self { present, ..Self::default() }
     }
 
     /// The handles of the replicas from this one on, at most a [`PAGE`].
-    #[must_use]
     pub fn page(&self, from: Handle) -> Vec<Handle> {
         self.present.range(from..).copied().take(PAGE).collect()
     }
 
     /// The number of replicas, and the number of those that are damaged, stale or missing.
-    #[must_use]
     pub fn counts(&self) -> (usize, usize) {
         (self.present.len(), self.damaged.len())
     }
@@ -51,7 +48,6 @@ impl Inventory {
     }
 
     /// The replicas that the audit has kept because the master has never issued their handles.
-    #[must_use]
     pub fn unaccounted(&self) -> &BTreeSet<Handle> {
         &self.unaccounted
     }

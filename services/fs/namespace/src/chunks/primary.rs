@@ -44,7 +44,6 @@ pub struct Round {
 
 impl<W> Primary<W> {
     /// Takes up a lease. `nonce` is drawn at random.
-    #[must_use]
     pub fn new(lease: Lease, nonce: u32) -> Self {
         Self { lease, nonce, queue: VecDeque::new(), phase: Phase::Idle, outcomes: Vec::new() }
     }
@@ -58,7 +57,6 @@ impl<W> Primary<W> {
     }
 
     /// Whether a round is under way.
-    #[must_use]
     pub fn is_busy(&self) -> bool {
         matches!(self.phase, Phase::Busy { .. })
     }

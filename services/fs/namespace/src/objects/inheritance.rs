@@ -10,7 +10,6 @@ pub(crate) const PRIVATE: &[u8] = b"private";
 pub const WITHHELD: &[u8] = b"withheld";
 
 /// Whether a duplicate of a file or directory gets this extended attribute.
-#[must_use]
 pub fn is_inherited(name: &str, value: &[u8], is_directory: bool) -> bool {
     match name {
         ACL => value == PRIVATE || value == WITHHELD,

@@ -31,7 +31,6 @@ pub enum Acl {
 
 impl Acl {
     /// The name in S3, which is also the stored value.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Private => "private",
@@ -41,7 +40,6 @@ impl Acl {
     }
 
     /// The ACL among these attributes.
-    #[must_use]
     pub fn of(attributes: &Attributes) -> Option<Self> {
         attributes.get(ACL).map(|value| Self::decode(value))
     }
@@ -54,7 +52,6 @@ impl Acl {
 }
 
 /// Whether this value of the attribute [`ACL`] grants anything.
-#[must_use]
 pub fn is_granting(value: &[u8]) -> bool {
     Acl::decode(value) != Acl::Private
 }
@@ -98,7 +95,6 @@ pub struct BucketPolicy {
 
 impl BucketPolicy {
     /// The policy among the attributes of this bucket.
-    #[must_use]
     pub fn of(bucket: &Path, attributes: &Attributes) -> Option<Self> {
         let policy: Self = synod_codec::decode(attributes.get(POLICY)?).ok()?;
         // A rename or a restore can carry the attribute to a bucket that nobody has published.
@@ -106,7 +102,6 @@ impl BucketPolicy {
     }
 
     /// The value of the attribute.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut bytes = Vec::new();
         synod_codec::encode(self, &mut bytes);
@@ -132,7 +127,6 @@ pub struct Grants {
 
 impl Grants {
     /// Reads the attributes of a bucket.
-    #[must_use]
     pub fn of(bucket: &Path, attributes: &Attributes) -> Self {
         let policy = BucketPolicy::of(bucket, attributes);
         Self {
@@ -143,7 +137,6 @@ impl Grants {
 
     /// Decides on a request without a login. `name` is the key, or the prefix of a listing. `own` is
     /// the ACL of the object that has the key, if both exist.
-    #[must_use]
     pub fn decide(&self, action: Action, name: &str, own: Option<Acl>) -> Option<Ground> {
         // As at Amazon, only an object's own ACL allows reading it. All else is a right to the bucket.
         let is_granted = match action {
@@ -172,7 +165,6 @@ impl Grants {
 
     /// The actions that [`decide`](Self::decide) allows for objects without an ACL. Empty if the
     /// bucket is private.
-    #[must_use]
     pub fn patterns(&self) -> Patterns {
         let mut patterns = self.policy.clone();
         if self.acl != Acl::Private {

@@ -51,7 +51,6 @@ impl Servers {
         self.servers.get(&server).is_some_and(|server| server.is_up)
     }
 
-    /// The servers that are up.
     pub(crate) fn up(&self) -> impl Iterator<Item = (NodeId, &Server)> {
         self.servers.iter().filter(|(_, server)| server.is_up).map(|(id, server)| (*id, server))
     }

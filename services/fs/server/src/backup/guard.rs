@@ -1,6 +1,6 @@
 //! The server's rules for the requests of a backup.
 
-use synod_fs_client::wire::{Declined, Request, Authorization};
+use synod_fs_client::wire::{Authorization, Declined, Request};
 use synod_fs_namespace::inode::{InodeAnswer, InodeQuery, Stat, Subject};
 use synod_fs_namespace::{Answer, Change, Command, Path, Query, SNAPSHOTS};
 use synod_http::Caller;

@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
 use synod_error::ErrorMessage;
-use synod_fs_client::wire::{Action, ROUTE, Authorization};
+use synod_fs_client::wire::{Action, Authorization, ROUTE};
 use synod_http::{Origin, refuse};
 
 use super::Visitor;

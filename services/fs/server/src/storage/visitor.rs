@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
-use synod_fs_client::wire::{Action, Inquiry, Presented, Request, Authorization};
+use synod_fs_client::wire::{Action, Authorization, Inquiry, Presented, Request};
 use synod_fs_client::{Error, Links};
 use synod_fs_namespace::Path;
 use synod_http::{Origin, Unidentified};
@@ -114,7 +114,11 @@ impl Visitor {
     }
 
     /// Asks a member.
-    pub(super) async fn inquire(&self, links: &Links, action: Action) -> Result<Authorization, Error> {
+    pub(super) async fn inquire(
+        &self,
+        links: &Links,
+        action: Action,
+    ) -> Result<Authorization, Error> {
         let revoked = self.disk.options.tls.as_ref().map_or(0, Tls::revoked) as u64;
         let inquiry = Inquiry { caller: self.presented.clone(), revoked, action };
         let asked_at = Instant::now();

@@ -71,7 +71,8 @@ impl Call {
         if stat.links > 1 {
             return Err(Exception::illegal("the target has hard links, which would not follow"));
         }
-        let (target, mut parts) = (LockedSource { path: self.path.clone(), file, stat }, Vec::new());
+        let (target, mut parts) =
+            (LockedSource { path: self.path.clone(), file, stat }, Vec::new());
         for path in sources {
             let (file, stat) = lease.take(&path).await.map_err(|error| error.about(&path))?;
             if file.length() == 0 {

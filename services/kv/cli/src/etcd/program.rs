@@ -16,7 +16,6 @@ use tokio::sync::Notify;
 
 /// The functions that the program supplies.
 pub struct Program {
-    /// The program's version.
     pub version: &'static str,
     /// As process 1, runs the program as a child and exits with it. Otherwise returns at once.
     pub supervise_as_init: fn() -> Result<()>,

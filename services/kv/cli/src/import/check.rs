@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use synod_cli::exit::{Exit, Result};
-use synod_cli::moving::{Findings, Progress, Match, metric};
+use synod_cli::moving::{Findings, Match, Progress, metric};
 use synod_cli::target::ClusterArgs;
 use synod_client::mvcc::{Error, Output, Read};
 use synod_client::{KvClient, RequestError};

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
 
 use synod_cli::exit::Result;
-use synod_cli::moving::{Comparison, Progress, Match};
+use synod_cli::moving::{Comparison, Match, Progress};
 use synod_client::mvcc::{KeyValue, LeaseId, NO_LEASE, Range};
 use synod_client::{KvClient, Span};
 

@@ -35,23 +35,19 @@ pub struct Plan {
 /// A leader that was killed.
 #[derive(Clone, Copy, Debug)]
 pub struct Killed {
-    /// The id of the killed node.
     pub node: u64,
     /// Time from the kill until a write was acknowledged.
     pub time: Duration,
 }
 
 /// Whether all servers are of this machine, so that they can be killed from here.
-#[must_use]
 pub(super) fn are_local(servers: &Servers) -> bool {
     servers.nodes.iter().all(|node| is_local(&node.client))
 }
 
 /// Kills the leader repeatedly, until all rounds are done or `stop` is set. Reports each round to
 /// `killed`.
-///
-/// # Errors
-/// If the nodes are not ready in time, or no write succeeds. Earlier reports remain valid.
+/// Fails if the nodes are not ready in time, or no write succeeds. Earlier reports remain valid.
 pub async fn measure(
     plan: &Plan,
     servers: &Servers,

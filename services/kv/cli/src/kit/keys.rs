@@ -20,7 +20,6 @@ pub enum Distribution {
 /// A set of keys and their distribution.
 #[derive(Clone, Debug)]
 pub struct Keys {
-    /// The prefix of all keys.
     pub prefix: Arc<str>,
     count: u64,
     /// The cumulative probability of each key. Empty for the uniform distribution.
@@ -29,7 +28,6 @@ pub struct Keys {
 
 impl Keys {
     /// Creates `count` keys with a fresh prefix.
-    #[must_use]
     pub fn new(count: u64, distribution: Distribution) -> Self {
         let shares = match distribution {
             Distribution::Uniform => Vec::new(),
@@ -47,18 +45,15 @@ impl Keys {
     }
 
     /// Number of keys.
-    #[must_use]
     pub fn count(&self) -> u64 {
         self.count
     }
 
     /// The name of a key: 23 bytes.
-    #[must_use]
     pub fn name(&self, key: u64) -> Bytes {
         format!("{}{key:08}", self.prefix).into()
     }
 
-    /// Draws a key.
     pub fn draw(&self, rng: &mut Rng) -> Bytes {
         if self.shares.is_empty() {
             return self.name(rng.below(self.count));
@@ -71,7 +66,6 @@ impl Keys {
 
 /// Returns a fresh key prefix, so that a benchmark's keys collide with no others and can be
 /// removed.
-#[must_use]
 pub fn prefix() -> String {
     format!("bench-{:08x}/", synod_io::random::u64() as u32)
 }

@@ -31,7 +31,6 @@ pub struct Kv {
 impl Kv {
     /// Creates a workload with values of `value_bytes` bytes. `read_share` is the share of gets,
     /// from 0 to 1.
-    #[must_use]
     pub fn new(keys: Keys, value_bytes: u64, read_share: f64, seed: u64) -> Self {
         let mut random = Random::new(seed);
         let value = (0..value_bytes).map(|_| random.bits() as u8).collect();
@@ -40,18 +39,14 @@ impl Kv {
 
     /// Runs the load until the time is over or `stop` is set. Returns the results and the measured
     /// time.
-    ///
-    /// # Errors
-    /// If a connection cannot be made.
+    /// Fails if a connection cannot be made.
     pub fn drive(&self, plan: &Plan, servers: &Servers, stop: &Stop) -> Result<(Tally, Duration)> {
         let workload = Self { options: servers.options.clone(), ..self.clone() };
         drive(plan, &Arc::new(workload), &servers.nodes, stop)
     }
 
     /// Puts every key once, so that reads find a value. Calls `written` after each put.
-    ///
-    /// # Errors
-    /// If a put fails.
+    /// Fails if a put fails.
     pub async fn fill(
         &self,
         servers: &Servers,

@@ -15,9 +15,7 @@ pub struct Servers {
 
 impl Servers {
     /// Connects a new client.
-    ///
-    /// # Errors
-    /// If no server answers.
+    /// Fails if no server answers.
     pub async fn connect(&self) -> Result<KvClient> {
         let kv = KvClient::connect(self.addresses(), self.options.clone()).await;
         kv.map_err(|error| Error::Unreachable(error.to_string()))

@@ -35,7 +35,6 @@ pub(super) struct Newcomer {
 
 /// The id of the member that is added with this peer URL. The new process computes it too, so it
 /// needs no permission to look it up. Founders have ids below 2^32.
-#[must_use]
 pub(super) fn added_member_id(peer_url: &str) -> NodeId {
     let mut hash = Hash::default();
     hash.update(peer_url.as_bytes());
@@ -43,7 +42,6 @@ pub(super) fn added_member_id(peer_url: &str) -> NodeId {
 }
 
 /// The id of a member that is added with this peer URL. Skips the ids of members that had the URL before they moved.
-#[must_use]
 pub fn unused_member_id(peer_url: &str, taken: &[u64]) -> NodeId {
     let first = added_member_id(peer_url).0;
     NodeId((first..).find(|id| !taken.contains(id)).expect("few ids are taken"))

@@ -12,7 +12,6 @@ use crate::call::Api;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The file in a node's directory that has the peer URL of each member, as a JSON object by id.
-#[must_use]
 pub fn peer_urls_file(node_dir: &Path) -> PathBuf {
     node_dir.join("peer-urls.json")
 }

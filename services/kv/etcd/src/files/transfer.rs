@@ -24,9 +24,7 @@ const SILENCE: Duration = Duration::from_secs(60);
 
 /// Adds the users and roles of `source` to `target`. Repeating this is harmless. Returns the number
 /// of users, and whether the source demands them, which is left to the caller to enable.
-///
-/// # Errors
-/// The error of either server, or the reason why the users cannot be kept.
+/// Errors: the error of either server, or the reason why the users cannot be kept.
 pub async fn copy_users(source: &Client, target: &Client) -> Result<(usize, bool), Status> {
     let users = download(source).await?;
     if !users.has_served() {

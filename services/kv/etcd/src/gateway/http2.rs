@@ -12,7 +12,7 @@ use hyper::header::{CONNECTION, TRANSFER_ENCODING, UPGRADE};
 use hyper::{Method, Request, StatusCode, Version};
 
 use crate::call::Call;
-use crate::http2::{self, Fields, ResponsePiece, RequestBody, put_field};
+use crate::http2::{self, Fields, RequestBody, ResponsePiece, put_field};
 use crate::listeners::Offer;
 
 /// The response to one request.

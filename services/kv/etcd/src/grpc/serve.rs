@@ -15,7 +15,7 @@ use super::framing::Deframer;
 use super::headers;
 use crate::call::{Call, Peer};
 use crate::dispatch;
-use crate::http2::{self, Fields, ResponsePiece, RequestBody};
+use crate::http2::{self, Fields, RequestBody, ResponsePiece};
 use crate::streams::Outbound;
 use crate::{Code, Status};
 
@@ -95,12 +95,16 @@ impl http2::Response for Response {
                 });
             }
             State::Sending(outbound) => outbound,
-            State::WrongMethod => return Poll::Ready(ResponsePiece::End(Some(headers::wrong_method()))),
+            State::WrongMethod => {
+                return Poll::Ready(ResponsePiece::End(Some(headers::wrong_method())));
+            }
         };
 
         let is_produced = matches!(outbound, Outbound::Produced(..));
         if is_produced && is_late(context) {
-            return Poll::Ready(ResponsePiece::End(Some(headers::trailers(Err(DEADLINE_EXCEEDED)))));
+            return Poll::Ready(ResponsePiece::End(Some(headers::trailers(Err(
+                DEADLINE_EXCEEDED,
+            )))));
         }
         Poll::Ready(match ready!(outbound.poll_chunk(context)) {
             Ok(Some(chunk)) if is_produced => ResponsePiece::Counted(chunk),

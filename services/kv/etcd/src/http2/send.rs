@@ -6,7 +6,7 @@ use bytes::Buf;
 
 use super::frame::{self, END_STREAM, ErrorCode, Kind, MAX_PAYLOAD_BYTES, StreamId};
 use super::hpack::EMPTY_TABLE;
-use super::{Connection, FULL_BYTES, ResponsePiece, Response, Service};
+use super::{Connection, FULL_BYTES, Response, ResponsePiece, Service};
 use crate::limits::CALL_BYTES;
 
 /// The capacity with which the output of a turn starts.
@@ -90,8 +90,12 @@ impl<S: Service> Connection<S> {
                 Poll::Ready(ResponsePiece::Head(block)) => {
                     put_block(id, 0, &block, &mut self.must_resize_table, output);
                 }
-                Poll::Ready(ResponsePiece::Counted(data)) => (stream.unsent, is_counted) = (data, true),
-                Poll::Ready(ResponsePiece::Data(data)) => (stream.unsent, is_counted) = (data, false),
+                Poll::Ready(ResponsePiece::Counted(data)) => {
+                    (stream.unsent, is_counted) = (data, true)
+                }
+                Poll::Ready(ResponsePiece::Data(data)) => {
+                    (stream.unsent, is_counted) = (data, false)
+                }
                 Poll::Ready(ResponsePiece::End(trailers)) => break trailers,
                 Poll::Ready(ResponsePiece::Abort) => return self.reset(id, ErrorCode::Internal),
             }

@@ -174,7 +174,6 @@ macro_rules! enumerations {
             const NAMES: &[&str] = &[$($name),*];
 
             /// The variant with this number, if there is one.
-            #[must_use]
             pub fn of(number: i32) -> Option<Self> {
                 [$(Self::$variant),*].get(usize::try_from(number).ok()?).copied()
             }

@@ -36,7 +36,6 @@ impl<'a> ByKey<'a> {
     }
 
     /// The positions of the events in `keys`, in ascending order.
-    #[must_use]
     pub fn positions(&self, keys: &Span) -> Vec<usize> {
         let (Span::One(start) | Span::Range { start, .. }) = keys;
         let later = &self.0[self.0.partition_point(|(key, _)| *key < start)..];

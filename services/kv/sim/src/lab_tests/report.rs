@@ -18,7 +18,6 @@ pub struct Batch {
 }
 
 /// A row for each scenario on each log.
-#[must_use]
 pub fn rows(scenarios: &[&Scenario], batches: &[Batch]) -> Rows {
     let spread =
         |of: Spread, digits: usize| format!("{:.digits$} ± {:.digits$}", of.mean(), of.deviation());
@@ -59,7 +58,6 @@ pub fn failures(batches: &[Batch]) -> impl Iterator<Item = (EngineName, &Report)
 }
 
 /// The results as JSON.
-#[must_use]
 pub fn as_json(batches: &[Batch]) -> Value {
     let engines = batches.iter().map(|Batch { engine, summary }| {
         let scenarios = summary.mixes.iter().map(|(name, tally)| {

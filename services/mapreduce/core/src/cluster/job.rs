@@ -85,7 +85,6 @@ impl Split {
 
     /// The id of the machine at `host:port`, for workers that belong to no node. It is a hash of the
     /// host, with the top bit set to keep it apart from the ids of nodes.
-    #[must_use]
     pub fn host_id(address: &str) -> NodeId {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         NodeId(synod_codec::hash(host.trim_matches(['[', ']']).as_bytes()) | 1 << 63)
@@ -109,7 +108,6 @@ pub enum Stage {
 /// The end of what an attempt printed on standard error.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AttemptLog {
-    /// The name of the attempt.
     pub attempt: String,
     /// The text. It is empty if the job's logs were full.
     pub text: Vec<u8>,

@@ -21,7 +21,6 @@ impl WorkerId {
     }
 
     /// The worker that holds a map's output.
-    #[must_use]
     pub fn of(source: &Source) -> Option<Self> {
         source.holder.map(Self::from)
     }
@@ -36,7 +35,6 @@ impl From<Holder> for WorkerId {
 /// The properties of a worker.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct WorkerInfo {
-    /// The worker's id.
     pub id: WorkerId,
     /// A name that stays the same over restarts. A worker replaces an earlier one of its name,
     /// so the server admits it only once that one has stopped.
@@ -106,7 +104,6 @@ pub struct Orders {
 /// Work for a worker.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Assignment {
-    /// The work's id.
     pub id: WorkId,
     /// The job's places in the file system.
     pub paths: Paths,

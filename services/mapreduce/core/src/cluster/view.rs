@@ -14,7 +14,6 @@ use crate::{Counters, Tally};
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct JobView {
-    /// The job's id.
     pub id: JobId,
     /// A short description.
     pub what: String,
@@ -32,7 +31,6 @@ pub struct JobView {
     pub reduces: Tally,
     /// Number of finished maps that ran on a host of their input.
     pub local_maps: u64,
-    /// The running attempts.
     pub running: Vec<AttemptView>,
     /// The latest failed attempts.
     pub failures: Vec<FailureView>,
@@ -58,9 +56,7 @@ pub struct JobView {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AttemptView {
-    /// The name of the attempt.
     pub attempt: String,
-    /// The name of its worker.
     pub worker: String,
     /// The attempt's progress, in percent.
     pub percent: u32,
@@ -74,7 +70,6 @@ pub struct AttemptView {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct FailureView {
-    /// The name of the attempt.
     pub attempt: String,
     /// The worker and the reason.
     pub why: String,
@@ -84,7 +79,6 @@ pub struct FailureView {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct WorkerView {
-    /// The worker's name.
     pub name: String,
     /// The address at which it serves map output.
     pub address: String,

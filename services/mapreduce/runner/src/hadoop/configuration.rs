@@ -55,7 +55,6 @@ impl Configuration {
     }
 
     /// The value of a setting.
-    #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
         self.setting(name).map(|setting| setting.value)
     }
@@ -66,9 +65,7 @@ impl Configuration {
     }
 
     /// Adds the settings of a file in the format of `core-site.xml`.
-    ///
-    /// # Errors
-    /// If the file is unreadable or has another format.
+    /// Fails if the file is unreadable or has another format.
     pub fn read(&mut self, path: &Path) -> Result<(), String> {
         let invalid = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
         let text = std::fs::read_to_string(path).map_err(|error| invalid(&error))?;
@@ -91,9 +88,7 @@ impl Configuration {
 
     /// Gives a job of programs Hadoop's defaults and line format, and then these settings. Returns
     /// warnings about settings that have no effect in Hadoop either.
-    ///
-    /// # Errors
-    /// A value is invalid, or a setting could change the result and is not supported.
+    /// Errors: a value is invalid, or a setting could change the result and is not supported.
     pub fn apply(&self, spec: &mut Spec, invocation: Invocation) -> Result<Vec<String>, String> {
         let mut streaming = Streaming::new(invocation);
         let mut warnings = Vec::new();

@@ -18,9 +18,7 @@ use crate::{JobError, Spec, store};
 const PROBED_FILES: usize = 16;
 
 /// The input files in the order of their names in `spec`. Relative names start at `cwd`.
-///
-/// # Errors
-/// A name matches nothing, or a file is unreadable or has an unsupported format.
+/// Errors: a name matches nothing, or a file is unreadable or has an unsupported format.
 pub(crate) fn find(spec: &Spec, cwd: &Path) -> Result<Vec<InputFile>, JobError> {
     let names = spec.inputs.iter().map(Path::new);
     let names = names.chain(spec.input_paths.iter().map(PathBuf::as_path));

@@ -86,7 +86,6 @@ fn gather(path: &Path, hidden: Hidden, files: &mut Vec<PathBuf>) -> Result<(), J
 
 /// Cuts a list of names at its commas. Commas in braces, or between the nodes after `synod://`, do
 /// not count.
-#[must_use]
 pub fn split_list(list: &str) -> Vec<&str> {
     let (mut names, mut start, mut depth) = (Vec::new(), 0, 0_usize);
     for (at, mark) in list.match_indices(['{', '}', ',']) {
@@ -108,9 +107,7 @@ pub fn split_list(list: &str) -> Vec<&str> {
 
 /// The files and folders that a name stands for: itself if it exists, or else the matches of its
 /// `*`, `**`, `?`, `[a-z]` and `{a,b}`. A relative name starts at `base`.
-///
-/// # Errors
-/// If the pattern is invalid, or a folder cannot be read.
+/// Fails if the pattern is invalid, or a folder cannot be read.
 pub fn matches(base: &Path, name: &Path, hidden: Hidden) -> io::Result<Vec<PathBuf>> {
     let (base, name) = match store::split_remote(name) {
         Some((nodes, path)) => {

@@ -108,7 +108,8 @@ pub(crate) fn rename_new(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Fails if a task's output is shorter than the task has reported, as after a power loss.
 fn check_complete(plan: &Plan, results: &[JoinedFile]) -> Result<(), JobError> {
-    let is_cut = |part: &&JoinedFile| fs::metadata(&part.path).is_ok_and(|file| file.len() < part.bytes);
+    let is_cut =
+        |part: &&JoinedFile| fs::metadata(&part.path).is_ok_and(|file| file.len() < part.bytes);
     let Some(part) = results.iter().find(is_cut) else { return Ok(()) };
     let what = format!(
         "{} has lost its end, perhaps in a power loss; nothing was written. Run `synod job cancel \

@@ -44,7 +44,6 @@ pub struct AttemptOptions {
 
 impl AttemptOptions {
     /// The settings of a task's first attempt, which logs to standard error.
-    #[must_use]
     pub fn new(attempt: Attempt, scratch: PathBuf) -> Self {
         Self {
             attempt,
@@ -83,9 +82,7 @@ pub struct Finished {
 
 impl Unpacked {
     /// Reads a bundle into `folder`, which must not contain another.
-    ///
-    /// # Errors
-    /// If the bundle is damaged, or the folder cannot be written.
+    /// Fails if the bundle is damaged, or the folder cannot be written.
     pub fn unpack(mut bundle: impl Read, folder: &Path) -> io::Result<Self> {
         let header = Bundle::read_header(&mut bundle)?;
         header.extract(&mut bundle, &folder.join(WORK_FOLDER))?;
@@ -96,9 +93,7 @@ impl Unpacked {
     }
 
     /// Opens a folder that [`unpack`](Self::unpack) has filled.
-    ///
-    /// # Errors
-    /// [`io::ErrorKind::NotFound`] if no bundle was completely unpacked there.
+    /// Fails with [`io::ErrorKind::NotFound`] if no bundle was completely unpacked there.
     pub fn open(folder: &Path) -> io::Result<Self> {
         Self::with_plan(serde_json::from_slice(&fs::read(folder.join(Plan::FILE))?)?, folder)
     }
@@ -117,9 +112,7 @@ impl Unpacked {
     ///
     /// After a timeout the process exits with `TIMEOUT_EXIT_CODE`, and the caller's parent must
     /// kill its process group.
-    ///
-    /// # Errors
-    /// The attempt's failure. [`Failure::Missing`] names the map of a damaged segment.
+    /// Errors: the attempt's failure. [`Failure::Missing`] names the map of a damaged segment.
     pub fn run(&self, options: &AttemptOptions, segments: &[Segment]) -> Result<Finished, Failure> {
         let AttemptOptions { attempt, failures, is_last, ref scratch, ref log, ref result } =
             *options;
@@ -160,7 +153,6 @@ impl Unpacked {
     }
 
     /// The progress of the running attempt, in millionths.
-    #[must_use]
     pub fn progress(&self) -> u32 {
         self.progress.millionths()
     }

@@ -33,9 +33,7 @@ pub struct Bundle {
 impl Bundle {
     /// Checks and plans a job. `folder` is an empty folder for temporary files, which must stay
     /// until the bundle is written.
-    ///
-    /// # Errors
-    /// If the job is invalid, or consists of Rust functions.
+    /// Fails if the job is invalid, or consists of Rust functions.
     pub fn plan(spec: Spec, folder: &Path) -> Result<Self, JobError> {
         if spec.code == Code::Functions {
             return Err(JobError::usage("a job of Rust functions runs only on this machine"));
@@ -54,21 +52,17 @@ impl Bundle {
     }
 
     /// The number of map tasks.
-    #[must_use]
     pub fn maps(&self) -> u32 {
         self.plan.splits.len() as u32
     }
 
     /// The number of reduce tasks. With 0, the outputs of the maps are the result.
-    #[must_use]
     pub fn reduces(&self) -> u32 {
         self.plan.reduces
     }
 
     /// Writes the bundle with the contents of its files.
-    ///
-    /// # Errors
-    /// If a file cannot be read or has changed its size, or `out` fails.
+    /// Fails if a file cannot be read or has changed its size, or `out` fails.
     pub fn write(&self, out: &mut impl Write) -> io::Result<()> {
         let header = serde_json::to_vec(self)?;
         out.write_all(MAGIC)?;

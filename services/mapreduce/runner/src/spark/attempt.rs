@@ -36,9 +36,7 @@ struct Reply {
 
 /// Runs the attempt that the first line of standard input describes, and prints the outcome as a
 /// line of JSON. If standard input ends earlier, the process is killed with its programs.
-///
-/// # Errors
-/// If the request is malformed, or the outcome cannot be printed.
+/// Fails if the request is malformed, or the outcome cannot be printed.
 pub fn serve_attempt() -> io::Result<()> {
     let mut line = String::new();
     io::stdin().read_line(&mut line)?;

@@ -40,8 +40,9 @@ pub(super) fn open(context: &TaskContext<'_>) -> Try<Merge<'static>> {
             parts.push(SortedRun { run, number, made_by: Some(source.attempt) });
         }
     }
-    let bytes =
-        |parts: &[SortedRun]| parts.iter().map(|part| part.run.parts[part.number].bytes).sum::<u64>();
+    let bytes = |parts: &[SortedRun]| {
+        parts.iter().map(|part| part.run.parts[part.number].bytes).sum::<u64>()
+    };
     let fan_in = fan_in(context.memory());
     let mut steps = 0;
     progress.total.store(bytes(&parts), Ordering::Relaxed);

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_error::{ErrorMessage, bail};
-use synod_fs_client::wire::{Action, Inquiry, Presented, Request, Authorization};
+use synod_fs_client::wire::{Action, Authorization, Inquiry, Presented, Request};
 use synod_fs_client::{Client, Options};
 use synod_io::panic::tolerate_future;
 use synod_mapreduce_client::step::Scratch;

@@ -4,13 +4,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_redis_client::{Client, Outcome as Failed};
-use synod_redis_sim::durable::history::{self, Answer, Call, Step, check_locks};
 use synod_harness::workload::http::health;
 use synod_harness::workload::{Calls, CheckedWorkload, History, Live, Outcome, Server, Workload};
 use synod_kit::torture::{
     self, Checked, Driver, NextRound, Pending, Service, Subject, Verdict, check_calls,
 };
+use synod_redis_client::{Client, Outcome as Failed};
+use synod_redis_sim::durable::history::{self, Answer, Call, Step, check_locks};
 use synod_sim::Rng;
 use tokio::time::{sleep, timeout};
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use synod_redis_client::{Client, Outcome as Failed};
 use synod_harness::workload::{Live, Outcome, Server, Workload};
 use synod_kit::bench::load::Measured;
+use synod_redis_client::{Client, Outcome as Failed};
 use synod_sim::Rng;
 
 /// The prefix of all keys of this load.

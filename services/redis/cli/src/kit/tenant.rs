@@ -1,7 +1,7 @@
 //! The durable mode in `synod torture all`.
 
-use synod_redis_client::{Connection, reply};
 use synod_kit::torture::tenant::{self, Endpoint, Failed, Key, Reply, Resource, Tenant};
+use synod_redis_client::{Connection, reply};
 use synod_tls::Connector;
 
 pub(super) static TENANT: Tenant = Tenant {

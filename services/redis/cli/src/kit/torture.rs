@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
-use synod_redis_client::{Client, Outcome as Failed, is_settled, reply};
 use synod_engine::Random;
 use synod_harness::workload::{Calls, Live, Outcome, Server, Workload};
 use synod_io::process::Signal;
 use synod_kit::torture::{
     Checked, Kind, Service, Target, Verdict, inject_into_nodes, keep_violation, log_uniform,
 };
+use synod_redis_client::{Client, Outcome as Failed, is_settled, reply};
 use synod_sim::Rng;
 use tokio::sync::{Mutex, RwLock};
 use tokio::time::{sleep, timeout};

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use synod_redis_client::reply;
 use synod_cli::output::counted;
 use synod_io::size;
 use synod_io::sync::lock;
+use synod_redis_client::reply;
 
 use super::Move;
 use super::extra::Extra;

@@ -2,9 +2,9 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use synod_redis_client::reply;
 use synod_cli::output::counted;
 use synod_io::sync::lock;
+use synod_redis_client::reply;
 
 use super::lifetime::Lifetime;
 use super::link::{Link, MAX_REPLY_BYTES, Pipeline, Result};

@@ -10,7 +10,7 @@ use super::batch::Limits;
 use super::link::{Error, Link, Result, strings};
 use super::report::{Finding, shown};
 use super::server::Server;
-use super::{Copied, Move, KeyMatch, batch, survey};
+use super::{Copied, KeyMatch, Move, batch, survey};
 
 /// The number of pages that are in work at once, each on its own connections. One side then works
 /// while the other does, and the target's writes share commits.

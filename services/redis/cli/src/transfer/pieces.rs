@@ -2,16 +2,16 @@
 //!
 //! This is the way of large keys, of unknown encodings, and of servers that refuse `DUMP`.
 
-use synod_redis_client::reply;
-use synod_redis_keyspace::formats::dump::{self, Stream, Value};
 use synod_cli::moving::Progress;
 use synod_io::sync::lock;
+use synod_redis_client::reply;
+use synod_redis_keyspace::formats::dump::{self, Stream, Value};
 
 use super::groups::{self, id_text, parse_id};
 use super::lifetime::Lifetime;
 use super::link::{Error, Link, MAX_REPLY_BYTES, Pipeline, REPLY_BYTES, Result, strings, text};
 use super::report::Gap;
-use super::{Copied, Move, KeyMatch};
+use super::{Copied, KeyMatch, Move};
 
 /// The limits of synod.
 pub(super) const MAX_KEY_BYTES: usize = (16 << 20) - 1;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use synod_redis_client::{Client, Connection, Outcome, reply};
 use synod_cli::note;
+use synod_redis_client::{Client, Connection, Outcome, reply};
 use synod_tls::Connector;
 use tokio::time::{sleep, timeout};
 

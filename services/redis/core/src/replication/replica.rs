@@ -68,9 +68,7 @@ impl Replica {
 
     /// Accepts a link from the host that is primary in `known_epoch`. If `start.is_full`, the caller
     /// must then drop all data.
-    ///
-    /// # Errors
-    /// [`Refused`]; the caller keeps its data.
+    /// Fails with [`Refused`]; the caller keeps its data.
     pub fn start(&mut self, known_epoch: u64, start: &Start) -> Result<(), Refused> {
         let offered = start.position.history;
         if self.rules.replica_checks_its_primary() {
@@ -95,9 +93,7 @@ impl Replica {
     }
 
     /// Accepts a batch. The caller must then apply its effects, before it does anything else.
-    ///
-    /// # Errors
-    /// [`Refused::Gap`]; the caller applies nothing.
+    /// Fails with [`Refused::Gap`]; the caller applies nothing.
     pub fn batch(&mut self, batch: &Batch) -> Result<(), Refused> {
         let end = Position { history: batch.history, offset: batch.offset };
         let length = batch.effects.len() as u64;

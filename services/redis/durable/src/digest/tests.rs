@@ -2,8 +2,8 @@
 
 mod crossings;
 
-use synod_redis_scripts::{Limits, Scripts};
 use synod_engine::{NodeId, Random};
+use synod_redis_scripts::{Limits, Scripts};
 
 use super::*;
 use crate::tests::request;

@@ -14,9 +14,7 @@ const MAX_COPIED_BYTES: usize = 4 << 10;
 const SAME: &str = "ERR source and destination objects are the same";
 
 /// Reads the number of a database.
-///
-/// # Errors
-/// The reply to the client.
+/// Errors: the reply to the client.
 pub fn parse_database(arg: &[u8]) -> Result<u8, &'static str> {
     let index = parse_i64(arg).ok_or("ERR value is not an integer or out of range")?;
     index.try_into().ok().filter(|index| *index < DATABASES).ok_or("ERR DB index is out of range")

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use synod_redis_keyspace::Watch;
 use synod_engine::NodeId;
+use synod_redis_keyspace::Watch;
 
 use super::pops::SlotCounts;
 use super::probes::Liveness;

@@ -111,7 +111,11 @@ impl Leader {
             let start = self.open.records.len();
             let replied_bytes = response.replies.len();
             let known = std::mem::take(kept);
-            let part = if known.is_empty() { PipelineItem::of(args) } else { PipelineItem::Replies(&known) };
+            let part = if known.is_empty() {
+                PipelineItem::of(args)
+            } else {
+                PipelineItem::Replies(&known)
+            };
             let may_be_read = part.may_be_read(args);
 
             let reply = &mut Reply::new(&mut response.replies, request.protocol);

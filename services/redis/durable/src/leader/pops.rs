@@ -49,7 +49,6 @@ fn may_wake(command: &Command) -> bool {
 
 impl Commands {
     /// Whether the replies may have an item that no other client will get.
-    #[must_use]
     pub fn may_pop(&self) -> bool {
         let (mut pops, mut reads, mut removes) = (false, false, false);
         self.for_each(&mut |args| {

@@ -4,10 +4,10 @@
 //! which finds the command in `keyspace/src/run/dispatch.rs`, and then `Leader::conclude` in
 //! `requests.rs`.
 
+use synod_engine::NodeId;
 use synod_redis_keyspace::command::{Command, Id};
 use synod_redis_keyspace::{Blocked, Flags, Keyspace, Kind, Now, OOM_ERROR, Reply, Watch};
 use synod_redis_scripts::{Ending, Scripts, Target};
-use synod_engine::NodeId;
 
 use super::admission::Bounds;
 use super::peers::Peers;

@@ -19,9 +19,7 @@ const CLOCK_WAIT_MS: u64 = 500;
 
 impl Server {
     /// Applies a committed entry.
-    ///
-    /// # Errors
-    /// [`Malformed`]. The node must stop, because its keys may differ from those of the others.
+    /// Fails with [`Malformed`]. The node must stop, because its keys may differ from those of the others.
     pub fn apply(&mut self, index: u64, entry: &[u8]) -> Result<(), Malformed> {
         let mut piece = Reader(entry);
         let header = Header::read(&mut piece)?;

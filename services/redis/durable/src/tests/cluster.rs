@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use synod_redis_scripts::{Limits, Scripts};
 use synod_engine::NodeId;
+use synod_redis_scripts::{Limits, Scripts};
 
 use super::request;
 use crate::{

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use synod_engine::NodeId;
+use synod_extremes::{Extremes, Grammar};
 use synod_redis_keyspace::command::{COMMANDS, Command};
 use synod_redis_keyspace::{Keyspace, Kind, Now, Policy, Protocol, Reply, SLOTS};
 use synod_redis_scripts::{Limits, Scripts};
-use synod_engine::NodeId;
-use synod_extremes::{Extremes, Grammar};
 
 use crate::{
     Answer, Commands, Config, Fate, Output, ReplyRoom, Request, Server, State, Time, Work,

@@ -154,7 +154,6 @@ pub enum Error {
 }
 
 /// The payload for `value`. Redis 7.2 and later and Valkey accept it in `RESTORE`.
-#[must_use]
 pub fn encode(value: &Value) -> Vec<u8> {
     encode_for(value, (7, 2))
 }
@@ -162,7 +161,6 @@ pub fn encode(value: &Value) -> Vec<u8> {
 /// The payload for a server with this major and minor version of Redis, from 5.0 on.
 ///
 /// A stream loses the times at which its consumers were active below 7.2, and its counters below 7.0.
-#[must_use]
 pub fn encode_for(value: &Value, redis_version: (u32, u32)) -> Vec<u8> {
     let (version, stream_kind) = match redis_version {
         (..7, _) => (REDIS_5_VERSION, kind::STREAM_1),
@@ -177,9 +175,7 @@ pub fn encode_for(value: &Value, redis_version: (u32, u32)) -> Vec<u8> {
 }
 
 /// Reads a payload of Redis 5 to 8.8 or Valkey 7 to 9.
-///
-/// # Errors
-/// Fails if the payload is damaged or unsupported, or if its value takes more than `max_bytes`.
+/// Errors: fails if the payload is damaged or unsupported, or if its value takes more than `max_bytes`.
 /// Each element of a collection counts as 32 bytes more than its length.
 pub fn decode(payload: &[u8], max_bytes: usize) -> Result<Value, Error> {
     let (checked, checksum) = payload.split_last_chunk().ok_or(Error::VersionOrChecksum)?;

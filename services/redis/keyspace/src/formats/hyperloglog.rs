@@ -69,9 +69,7 @@ impl Default for Registers {
 
 impl Registers {
     /// Decodes a sparse or dense string.
-    ///
-    /// # Errors
-    /// Fails if `text` is not a valid HyperLogLog.
+    /// Errors: fails if `text` is not a valid HyperLogLog.
     pub fn read(text: &[u8]) -> Result<Self, Error> {
         if is_dense(text)? {
             // Three bytes hold four registers.
@@ -110,7 +108,6 @@ impl Registers {
     }
 
     /// The estimated number of distinct elements. The result fits an `i64`.
-    #[must_use]
     pub fn count(&self) -> u64 {
         let mut histogram = [0_u32; 1 << REGISTER_BITS];
         for &value in &self.0 {
@@ -129,7 +126,6 @@ impl Registers {
 
     /// Encodes the registers, sparsely if that takes at most 3,000 bytes. The cached count is
     /// marked as invalid.
-    #[must_use]
     pub fn write(&self) -> Vec<u8> {
         self.write_sparse().unwrap_or_else(|| {
             let mut text = header(DENSE);
@@ -164,9 +160,7 @@ impl Registers {
 
 /// Adds `elements` to the string `text`. A missing string is created, even without elements.
 /// A dense string takes constant time per element.
-///
-/// # Errors
-/// Fails if `text` is not a valid HyperLogLog.
+/// Errors: fails if `text` is not a valid HyperLogLog.
 pub fn add(text: Option<&[u8]>, elements: &[&[u8]]) -> Result<Added, Error> {
     let mut registers = match text {
         Some(text) if is_dense(text)? => return Ok(add_dense(text, elements)),

@@ -10,9 +10,9 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use synod_redis_keyspace::{EventClasses, Policy, Reply, glob_match, parse_i64};
 use synod_error::{ErrorMessage, bail, message};
 use synod_io::sync::lock;
+use synod_redis_keyspace::{EventClasses, Policy, Reply, glob_match, parse_i64};
 
 use super::{shown, subcommand};
 use crate::access::is_word;

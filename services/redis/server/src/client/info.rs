@@ -3,10 +3,10 @@
 use std::fmt::{Display, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use synod_io::sync::lock;
 use synod_redis_durable::Channel;
 use synod_redis_keyspace::{Policy, Reply, Stats};
 use synod_redis_scripts::ScriptCache;
-use synod_io::sync::lock;
 
 use super::{Client, ClientInfo, REDIS_VERSION};
 use crate::access::is_word;

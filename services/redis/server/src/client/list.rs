@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use synod_redis_keyspace::command::COMMANDS;
-use synod_redis_keyspace::{Protocol, Reply, parse_i64};
 use synod_error::{ErrorMessage, bail};
 use synod_io::sync::lock;
+use synod_redis_keyspace::command::COMMANDS;
+use synod_redis_keyspace::{Protocol, Reply, parse_i64};
 use tokio::net::TcpStream;
 
 use super::{Client, NOT_AN_INTEGER, shown, subcommand};

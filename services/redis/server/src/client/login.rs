@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use synod_redis_keyspace::{Protocol, Reply, parse_i64};
 use synod_cluster::config::TlsSettings;
 use synod_error::{ErrorMessage, bail, message};
 use synod_http::{Caller, Origin, Unidentified};
+use synod_redis_keyspace::{Protocol, Reply, parse_i64};
 use synod_tls::Credential;
 
 use super::list::check_name;

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synod_redis_keyspace::{Reply, parse_i64};
 use synod_io::sync::lock;
+use synod_redis_keyspace::{Reply, parse_i64};
 
 use super::{Client, subcommand};
 use crate::access::is_word;

@@ -1,8 +1,8 @@
 //! The commands between `MULTI` and `EXEC`.
 
+use synod_error::ErrorMessage;
 use synod_redis_keyspace::Reply;
 use synod_redis_keyspace::command::{Command, Id};
-use synod_error::ErrorMessage;
 
 use super::Client;
 use crate::access::is_word;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use synod_io::sync::lock;
 use synod_redis_durable::Channel;
 use synod_redis_keyspace::command::{Command, Id};
 use synod_redis_keyspace::{Protocol, Reply};
-use synod_io::sync::lock;
 
 use super::Client;
 

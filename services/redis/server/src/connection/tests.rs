@@ -13,9 +13,9 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use synod_redis_core::{Addresses, Map, Picture, Shard, ShardId};
 use synod_election::failover::hosted::{Assignment, Role};
 use synod_engine::NodeId;
+use synod_redis_core::{Addresses, Map, Picture, Shard, ShardId};
 use synod_tls::Connector;
 use tokio::sync::watch;
 

@@ -11,9 +11,9 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_redis_durable::{Down, LinkId, Up};
 use synod_engine::NodeId;
-use synod_net::{PortProtocol, Port};
+use synod_net::{Port, PortProtocol};
+use synod_redis_durable::{Down, LinkId, Up};
 use synod_runtime::PeerVersion;
 use synod_tls::Stream;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -24,7 +24,8 @@ use super::node::Node;
 use crate::peer_port::serve_nodes;
 
 const MARK: &str = "SYNREDIS";
-const PORT: Port = Port::Claimed(&PortProtocol { ports: &[Port::Peer], starts: &[MARK], except: &[] });
+const PORT: Port =
+    Port::Claimed(&PortProtocol { ports: &[Port::Peer], starts: &[MARK], except: &[] });
 
 const HEARTBEAT: Duration = Duration::from_millis(250);
 /// Heartbeats that may be missing before a link is closed. They are counted, so that a pause of

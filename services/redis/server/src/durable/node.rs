@@ -17,15 +17,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
-use synod_redis_durable::{
-    Answer, Channel, Config, Fate, LinkId, Output, Request, Server, State, Ticket, Time,
-};
-use synod_redis_scripts::{Limits, Scripts};
 use synod_engine::NodeId;
 use synod_error::ErrorMessage;
 use synod_io::panic::tolerate;
 use synod_io::random;
 use synod_io::sync::lock;
+use synod_redis_durable::{
+    Answer, Channel, Config, Fate, LinkId, Output, Request, Server, State, Ticket, Time,
+};
+use synod_redis_scripts::{Limits, Scripts};
 use synod_runtime::budget::Resource;
 use synod_runtime::{Call, Handle, Unfit};
 use synod_tls::Connector;

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_redis_durable::{DigestId, DigestStep, Fate, Server, SnapshotId, State, Ticket};
 use synod_consensus::{Index, Outcome, Refusal, RestoreError, StateMachine};
 use synod_engine::NodeId;
 use synod_io::sync::inspect;
+use synod_redis_durable::{DigestId, DigestStep, Fate, Server, SnapshotId, State, Ticket};
 use synod_runtime::Reply;
 use tokio::sync::oneshot;
 

@@ -14,12 +14,12 @@ mod events;
 
 use std::sync::Arc;
 
-use synod_redis_keyspace::Reply;
-use synod_redis_keyspace::command::{Command, Id};
 use synod_cluster::config::Setting;
 use synod_error::{Context, ErrorMessage};
 use synod_http::HttpServer;
 use synod_io::sync::lock;
+use synod_redis_keyspace::Reply;
+use synod_redis_keyspace::command::{Command, Id};
 use tokio::net::TcpStream;
 
 use super::node::Node;

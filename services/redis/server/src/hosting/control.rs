@@ -4,16 +4,16 @@
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
-use synod_redis_core::{
-    Addresses, DutyInput, HostStatus, Map, Members, MessengerRequest, Picture, Received, Report,
-    Survey,
-};
 use synod_consensus::{MemberRole, Role};
 use synod_election::failover::hosted::Request;
 use synod_engine::{Instant, NodeId, Token};
 use synod_error::ErrorMessage;
 use synod_io::sync::lock;
 use synod_lifecycle::ClusterState;
+use synod_redis_core::{
+    Addresses, DutyInput, HostStatus, Map, Members, MessengerRequest, Picture, Received, Report,
+    Survey,
+};
 use synod_runtime::{DutiesSender, EngineHandle, Outcome};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{sleep, timeout};

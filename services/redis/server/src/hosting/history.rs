@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use synod_redis_core::{Picture, ShardId, Survey};
 use synod_engine::Instant;
+use synod_redis_core::{Picture, ShardId, Survey};
 
 /// Time without progress after which a starting node is ready although the cache is not.
 const READY_TIMEOUT: Duration = Duration::from_secs(10);

@@ -9,9 +9,9 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
 use serde_json::json;
-use synod_redis_core::Status;
 use synod_engine::NodeId;
 use synod_http::{AnnouncedPort, Hosted, Needs, ReadinessProbe, Service};
+use synod_redis_core::Status;
 use synod_runtime::{Health, NodeStatus, Outcome, Unfit};
 use tokio::time::sleep;
 

@@ -5,12 +5,12 @@ mod problems;
 
 use std::sync::Arc;
 
-use synod_redis_core::Map;
 use synod_consensus::Role;
 use synod_engine::NodeId;
 use synod_http::backup::external::ExternalData;
 use synod_http::{Lifecycle, Page};
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health};
+use synod_redis_core::Map;
 use synod_runtime::Outcome;
 
 use super::Control;

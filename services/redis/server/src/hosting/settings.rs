@@ -4,10 +4,10 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use serde::Deserialize;
-use synod_redis_core::PlannerConfig;
-use synod_redis_keyspace::{EventClasses, Policy};
 use synod_cluster::config::Node;
 use synod_error::{ErrorMessage, bail, message};
+use synod_redis_core::PlannerConfig;
+use synod_redis_keyspace::{EventClasses, Policy};
 
 use crate::client::Passwords;
 use crate::host::Tunables;

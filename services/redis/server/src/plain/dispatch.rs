@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use synod_redis_core::Picture;
 use synod_engine::NodeId;
 use synod_io::sync::lock;
+use synod_redis_core::Picture;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use synod_engine::NodeId;
 use synod_redis_client::reply;
 use synod_redis_core::Picture;
 use synod_redis_keyspace::command::Id;
 use synod_redis_keyspace::{Reply, SLOTS, key_slot, parse_i64};
-use synod_engine::NodeId;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -8,10 +8,10 @@
 use std::cell::RefCell;
 use std::sync::Arc;
 
+use synod_engine::NodeId;
 use synod_redis_core::{Picture, ShardId};
 use synod_redis_keyspace::Kind;
 use synod_redis_keyspace::command::{Command, Id};
-use synod_engine::NodeId;
 use tokio::sync::oneshot;
 use tokio::task::yield_now;
 

@@ -10,12 +10,12 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
-use synod_redis_client::{Connection, reply};
-use synod_redis_keyspace::Protocol;
 use synod_engine::NodeId;
 use synod_http::Origin;
 use synod_io::sync::lock;
-use synod_net::{PortProtocol, Port};
+use synod_net::{Port, PortProtocol};
+use synod_redis_client::{Connection, reply};
+use synod_redis_keyspace::Protocol;
 use synod_tls::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
@@ -30,7 +30,8 @@ use crate::sharded::Sharded;
 
 /// The first bytes of a link. The ids of the caller and of the host that it expects follow, as little-endian `u64`.
 const MARK: &str = "SYNPROXY";
-const PORT: Port = Port::Claimed(&PortProtocol { ports: &[Port::Peer], starts: &[MARK], except: &[] });
+const PORT: Port =
+    Port::Claimed(&PortProtocol { ports: &[Port::Peer], starts: &[MARK], except: &[] });
 
 /// Timeout for connecting to a host and preparing the connection.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(2);

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use synod_engine::NodeId;
+use synod_error::{ErrorMessage, bail};
 use synod_redis_client::reply;
 use synod_redis_keyspace::Reply;
 use synod_redis_keyspace::command::Id;
-use synod_engine::NodeId;
-use synod_error::{ErrorMessage, bail};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 

@@ -3,9 +3,9 @@
 use std::io;
 use std::time::Duration;
 
+use synod_engine::NodeId;
 use synod_redis_core::SLOTS;
 use synod_redis_core::replication::{Position, Primary, Start};
-use synod_engine::NodeId;
 use tokio::task::yield_now;
 use tokio::time::timeout;
 use tracing::info;

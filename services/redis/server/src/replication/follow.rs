@@ -3,9 +3,9 @@
 use std::io;
 use std::sync::Arc;
 
+use synod_engine::NodeId;
 use synod_redis_core::replication::{Batch, Replica};
 use synod_redis_keyspace::Now;
-use synod_engine::NodeId;
 use tokio::task::yield_now;
 use tokio::time::sleep;
 use tracing::{debug, error, info};

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use serde::{Deserialize, Serialize};
+use synod_engine::NodeId;
+use synod_net::Framed;
 use synod_redis_core::LINK_MARK;
 use synod_redis_core::replication::{Ack, Batch, History, Position, Start};
 use synod_redis_core::{MoveId, ShardId};
-use synod_engine::NodeId;
-use synod_net::Framed;
 use synod_tls::Stream;
 use tokio::io::{AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::time::timeout;

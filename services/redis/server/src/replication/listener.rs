@@ -3,9 +3,9 @@
 use std::io;
 use std::sync::Arc;
 
-use synod_redis_core::LINK_MARK;
 use synod_engine::NodeId;
 use synod_net::Arrival;
+use synod_redis_core::LINK_MARK;
 use synod_tls::Stream;
 use tokio::io::AsyncReadExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};

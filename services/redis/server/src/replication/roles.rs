@@ -2,12 +2,12 @@
 
 use std::ops::Range;
 
-use synod_redis_core::replication::{History, Replica};
-use synod_redis_core::{CopyReport, Map, Picture, SLOTS, ShardId};
 use synod_consensus::Epoch;
 use synod_election::failover::Progress;
 use synod_election::failover::hosted::{self, Assignment};
 use synod_engine::NodeId;
+use synod_redis_core::replication::{History, Replica};
+use synod_redis_core::{CopyReport, Map, Picture, SLOTS, ShardId};
 use tracing::info;
 
 use super::follow::Source;

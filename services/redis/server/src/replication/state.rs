@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use synod_engine::{Instant, NodeId};
 use synod_redis_core::replication::{History, Position, Primary, Replica, Settings};
 use synod_redis_core::{Move, Phase, SLOTS};
-use synod_engine::{Instant, NodeId};
 use tokio::sync::Notify;
 
 use super::export::Export;

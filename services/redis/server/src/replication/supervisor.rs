@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_redis_core::replication::Settings;
-use synod_redis_core::{MoveId, Picture, Report, ShardId};
 use synod_election::failover::hosted::Role;
 use synod_io::sync::lock;
+use synod_redis_core::replication::Settings;
+use synod_redis_core::{MoveId, Picture, Report, ShardId};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::ops::RangeInclusive;
 
+use synod_engine::NodeId;
 use synod_redis_core::Picture;
 use synod_redis_keyspace::{Keyspace, Reply, SLOTS, key_slot, parse_i64};
-use synod_engine::NodeId;
 
 use crate::client::subcommand;
 use crate::host::Host;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use synod_io::sync::lock;
 use synod_redis_client::reply;
 use synod_redis_durable::{Channel, Listeners};
 use synod_redis_keyspace::command::{Command, Id};
 use synod_redis_keyspace::{EventClasses, Policy, Reply};
-use synod_io::sync::lock;
 
 use super::{Session, endpoint};
 use crate::client::config::{self, Setting};

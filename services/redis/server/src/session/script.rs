@@ -1,9 +1,9 @@
 //! Scripts on a shard, and the commands that the sharded mode cannot run.
 
+use synod_error::{ErrorMessage, bail};
 use synod_redis_keyspace::command::{Command, Id};
 use synod_redis_keyspace::{Keyspace, Now, Reply, key_slot, parse_i64};
 use synod_redis_scripts::{NON_LOCAL_KEY, Target};
-use synod_error::{ErrorMessage, bail};
 
 use super::{Forwarding, Session};
 use crate::connection::PortKind;

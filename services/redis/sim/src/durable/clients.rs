@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use synod_redis_durable::{Answer as Ending, Commands, ReplyRoom, Request, Work};
-use synod_redis_keyspace::Protocol;
 use synod_check::{Operation, Return};
 use synod_engines::Wired;
+use synod_redis_durable::{Answer as Ending, Commands, ReplyRoom, Request, Work};
+use synod_redis_keyspace::Protocol;
 
 use super::history::{Answer, Call, Step};
 use super::node::{Context, Node};

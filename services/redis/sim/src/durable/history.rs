@@ -69,13 +69,11 @@ impl Call {
     }
 
     /// Whether the call changes nothing.
-    #[must_use]
     pub fn is_read(&self) -> bool {
         matches!(self.step, Step::Read | Step::Count | Step::Peek)
     }
 
     /// The call's commands. Several form a transaction.
-    #[must_use]
     pub fn commands(&self, prefix: &str) -> Vec<Vec<String>> {
         let [waiting, running, lock] =
             &["waiting", "running", "lock"].map(|name| format!("{prefix}{}/{name}", self.queue));
@@ -97,7 +95,6 @@ impl Call {
 
 impl Answer {
     /// Decodes a reply in RESP2.
-    #[must_use]
     pub fn of(reply: &[u8]) -> Self {
         let number = |line: &str| match line {
             "+OK" => Some(1),
@@ -194,9 +191,7 @@ pub(super) fn drop_spare_calls(history: &mut Vec<Operation<Call, Answer>>) {
 }
 
 /// Checks that no lock was granted twice within its lifetime. Times are in nanoseconds.
-///
-/// # Errors
-/// A description of the two grants.
+/// Errors: a description of the two grants.
 pub fn check_locks(history: &[Operation<Call, Answer>]) -> Result<(), String> {
     let mut grants = BTreeMap::<_, Vec<_>>::new();
     for call in history.iter().filter(|call| call.input.step == Step::Lock) {

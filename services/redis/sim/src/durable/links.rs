@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use synod_redis_durable::LinkId;
 use synod_engine::NodeId;
 use synod_engines::Wired;
+use synod_redis_durable::LinkId;
 use synod_sim::{Caller, ClientId, Outside, Verdict, Workload};
 
 use super::node::{Context, Node, Shared};

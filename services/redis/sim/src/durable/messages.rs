@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use synod_redis_durable::{Answer, Channel, Commands, Work};
 use synod_engine::NodeId;
 use synod_engines::Wired;
+use synod_redis_durable::{Answer, Channel, Commands, Work};
 
 use super::clients::request;
 use super::node::{Context, Node};

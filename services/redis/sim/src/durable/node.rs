@@ -6,14 +6,14 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_redis_durable::{
-    Config, Down, Fate, LinkId, Output, Request, Server, SnapshotId, State, Ticket, Time, Up,
-};
-use synod_redis_scripts::{Limits, Scripts};
 use synod_check::Operation;
 use synod_consensus::{Event, Index, Outcome, RestoreError, Role, StateMachine, Task};
 use synod_engine::{Blob, NodeId, TaskId, Without};
 use synod_engines::Wired;
+use synod_redis_durable::{
+    Config, Down, Fate, LinkId, Output, Request, Server, SnapshotId, State, Ticket, Time, Up,
+};
+use synod_redis_scripts::{Limits, Scripts};
 use synod_replica::{Answer as Logged, Asked};
 use synod_sim::replicated::LogHost;
 use synod_sim::{App, AppContext, Caller};

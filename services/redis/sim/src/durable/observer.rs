@@ -6,9 +6,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_redis_durable::Down;
 use synod_engine::NodeId;
 use synod_engines::Wired;
+use synod_redis_durable::Down;
 
 use super::clients::FIRST_JOB;
 use super::history::Answer;

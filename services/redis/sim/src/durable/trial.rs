@@ -44,7 +44,6 @@ pub(super) const EXPIRY_IS_FINAL: &str = "An Expired Key Does Not Return";
 const RECOVERY: Duration = Duration::from_secs(120);
 
 /// Runs the plan's seed without the given rules. The seed also chooses the log.
-#[must_use]
 pub fn run(plan: Plan, rules: Without) -> Run {
     let mut random = Rng::new(match &plan.chance {
         Chance::Replayed(decisions) => decisions.seed,

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use synod_redis_core::{PlannerConfig, ShardId};
 use synod_election::failover::hosted::Loss;
 use synod_engine::{NodeId, Without};
+use synod_redis_core::{PlannerConfig, ShardId};
 use synod_sim::{Mix, Plan};
 
 use crate::clients::Promise;

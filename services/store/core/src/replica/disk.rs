@@ -89,7 +89,6 @@ impl Space {
     pub const UNLIMITED: Self = Self::new(u64::MAX, true);
 
     /// See the fields.
-    #[must_use]
     pub const fn new(room_bytes: u64, takes_deletions: bool) -> Self {
         Self { room_bytes, takes_deletions }
     }

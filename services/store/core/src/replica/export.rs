@@ -19,7 +19,6 @@ pub type Rows = Vec<(Bytes, Vec<(Bytes, Option<u64>)>)>;
 
 /// A replica's share of one keyspace.
 pub struct Share {
-    /// The keyspace.
     pub keyspace: Keyspace,
     /// The keyspace's default time to live.
     pub default_ttl_ms: Option<u64>,
@@ -30,9 +29,7 @@ pub struct Share {
 
 impl Share {
     /// The shares of all keyspaces that the replica on `disk` knows.
-    ///
-    /// # Errors
-    /// If the disk fails, or has another format.
+    /// Fails if the disk fails, or has another format.
     pub fn all(disk: &impl Disk) -> Result<Vec<Self>, Fault> {
         known_format(disk)?;
         let Some(meta) = load::<Meta>(disk, META)? else { return Ok(Vec::new()) };
@@ -61,9 +58,7 @@ impl Share {
     }
 
     /// Reads the next rows. Returns `None` at the end.
-    ///
-    /// # Errors
-    /// If the disk fails.
+    /// Fails if the disk fails.
     pub fn next_page(&mut self, disk: &impl Disk) -> Result<Option<Rows>, Fault> {
         if self.unread.is_empty() {
             return Ok(None);

@@ -66,7 +66,6 @@ impl Progress {
 }
 
 /// The changes up to a mark, which the kernel has but the disk may lack.
-#[must_use]
 pub(crate) struct PendingSync {
     pub(super) progress: Arc<Progress>,
     /// The journal with the mark. fjall has synced all earlier ones.

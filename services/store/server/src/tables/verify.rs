@@ -233,7 +233,6 @@ pub(crate) fn scrub(dir: &Path, pace: &dyn Fn(usize) -> bool) -> Finding {
 
 /// The files that the database in `dir` needs, each with the number of its bytes that are in use.
 /// `None` if there is no intact database. For fault injection.
-#[must_use]
 pub fn live_files(dir: &Path) -> Option<Vec<(PathBuf, u64)>> {
     let mut paths = vec![dir.join("version"), dir.join(MARK)];
     for tree in trees(dir).ok()? {

@@ -30,9 +30,7 @@ pub struct Launches {
 impl Launches {
     /// Stops the apps of this number of clients, so that none keeps waiting for an agent. Deletes
     /// those that have ended, because a full registry would drop a user's stopped app for them.
-    ///
-    /// # Errors
-    /// If no master answers.
+    /// Fails if no master answers.
     pub async fn clean_up(&self, servers: &[Server], clients: u64) -> Result<(), String> {
         let mut masters = masters(servers);
         for client in 0..clients {

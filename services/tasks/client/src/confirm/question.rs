@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 use ring::hmac::{self, HMAC_SHA256};
 use synod_codec::encode;
 use synod_io::random;
-use synod_tasks_core::routes::{PortBinding, Key, Target};
+use synod_tasks_core::routes::{Key, PortBinding, Target};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -41,7 +41,6 @@ fn key_of(target: &Target) -> [u8; 32] {
 }
 
 /// The target for a user, who may ask about its claim and about no other.
-#[must_use]
 pub fn narrow_key(target: Target) -> Target {
     Target { key: Key::PortBinding(key_of(&target)), ..target }
 }

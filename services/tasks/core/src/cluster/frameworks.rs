@@ -33,7 +33,6 @@ pub struct FrameworkView {
 
 impl FrameworkView {
     /// Whether this master knows the framework only from the registry.
-    #[must_use]
     pub fn is_recovered(&self) -> bool {
         self.subscribed_ms.is_none()
     }

@@ -72,7 +72,6 @@ pub struct Header {
 /// A TCP segment within a frame.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Segment {
-    /// The headers.
     pub header: Header,
     /// The range of the frame that holds the data.
     pub data: Range<usize>,
@@ -114,7 +113,6 @@ fn tcp_sum(ip_header: &[u8], segment: &[u8]) -> u16 {
 
 impl Frame {
     /// Parses a frame. Returns `None` if it is malformed, damaged, a fragment, or of another protocol.
-    #[must_use]
     pub fn parse(frame: &[u8]) -> Option<Self> {
         match field(frame, PAYLOAD - 2)? {
             ARP => return Some(Self::Control),
@@ -160,7 +158,6 @@ impl Frame {
 
 impl Segment {
     /// The number of sequence numbers that the segment takes.
-    #[must_use]
     pub fn length(&self) -> u64 {
         let [syn, fin] = [flags::SYN, flags::FIN].map(|flag| u64::from(self.header.has(flag)));
         self.data.len() as u64 + syn + fin
@@ -183,7 +180,6 @@ impl Segment {
 
 impl Header {
     /// Whether one of these [`flags`] is set.
-    #[must_use]
     pub fn has(&self, flags: u8) -> bool {
         self.flags & flags != 0
     }
@@ -209,7 +205,6 @@ impl Header {
     }
 
     /// Builds a frame with these headers and with `data`, which must fit in one packet.
-    #[must_use]
     pub fn encode(&self, data: &[u8]) -> Vec<u8> {
         let option_words = usize::from(self.mss.is_some()) + usize::from(self.scale.is_some());
         let tcp_header_bytes = HEADER_BYTES + 4 * option_words;

@@ -36,21 +36,15 @@ pub trait Host {
     fn random(&mut self) -> u32;
 
     /// Creates the socket of a connection without sending a segment.
-    ///
-    /// # Errors
-    /// [`Broken`] if the socket cannot be created.
+    /// Fails with [`Broken`] if the socket cannot be created.
     fn open(&mut self, id: StreamId, socket: &Socket) -> Result<(), Broken>;
 
     /// Reads from a socket. Returns `None` if nothing has arrived, and no bytes after a FIN.
-    ///
-    /// # Errors
-    /// [`Broken`] if the socket has failed.
+    /// Fails with [`Broken`] if the socket has failed.
     fn read(&mut self, id: StreamId) -> Result<Option<Bytes>, Broken>;
 
     /// Writes to a socket. Returns the number of bytes that had room.
-    ///
-    /// # Errors
-    /// [`Broken`] if the socket has failed.
+    /// Fails with [`Broken`] if the socket has failed.
     fn write(&mut self, id: StreamId, data: &[u8]) -> Result<usize, Broken>;
 
     /// Sends a FIN after the written bytes.

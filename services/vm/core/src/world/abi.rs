@@ -13,7 +13,6 @@ pub enum Dialect {
 
 impl Dialect {
     /// The dialect of this module, if it is one.
-    #[must_use]
     pub fn named(module: &str) -> Option<Self> {
         match module {
             "wasi_snapshot_preview1" => Some(Self::Preview1),
@@ -36,14 +35,12 @@ macro_rules! functions {
             pub const ALL: &[Self] = &[$(Self::$variant),+];
 
             /// The function's import name.
-            #[must_use]
             pub fn name(self) -> &'static str {
                 match self { $(Self::$variant => $name,)+ }
             }
 
             /// The parameter types: `i` for 32 bits, `I` for 64. All functions but `proc_exit`
             /// return an [`Errno`] in 32 bits.
-            #[must_use]
             pub fn parameters(self) -> &'static str {
                 match self { $(Self::$variant => $parameters,)+ }
             }

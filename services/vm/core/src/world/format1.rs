@@ -112,7 +112,6 @@ impl From<StoredWorld> for World {
 
 impl World {
     /// The world before the first call of a guest whose log has format 1.
-    #[must_use]
     pub fn of_format_1(setup: &Setup) -> Self {
         let mut world = Self::on_disk(setup, Disk::of_format_1(setup.disk_bytes, &setup.folders));
         world.streams.insert(StreamId::CHANGES, Stream::new(StreamId::CHANGES));

@@ -38,13 +38,11 @@ impl From<&Rewind> for Inbound {
 
 impl World {
     /// Whether the call that has just returned has read from a stream or accepted a connection.
-    #[must_use]
     pub fn has_just_taken_input(&self) -> bool {
         self.last_input_at.is_some_and(|calls| calls + 1 == self.calls)
     }
 
     /// Whether the call that has just returned has closed a connection that still worked.
-    #[must_use]
     pub fn has_just_closed(&self) -> bool {
         self.last_close_at.is_some_and(|calls| calls + 1 == self.calls)
     }

@@ -24,7 +24,6 @@ pub(super) const CLEARED: &str = "cleared";
 
 impl Home {
     /// The most advanced log of the current guest on this host.
-    #[must_use]
     pub fn best_log(&self) -> Option<PathBuf> {
         if let Ok(primary) = fs::canonicalize(self.log()) {
             return Some(primary);
@@ -38,7 +37,6 @@ impl Home {
     }
 
     /// The logs of earlier guests and of earlier failures, the oldest first.
-    #[must_use]
     pub fn earlier_logs(&self) -> Vec<PathBuf> {
         let paths = [FIRST_FAILURE, PREVIOUS].map(|name| self.dir.join(name));
         paths.into_iter().filter(|path| path.exists()).collect()

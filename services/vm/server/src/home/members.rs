@@ -17,7 +17,6 @@ const MAX_ADDRESSES: usize = 32;
 
 impl Home {
     /// The home of the machine with this ticket, if this host has one.
-    #[must_use]
     pub fn with_ticket(ticket: &Ticket) -> Option<Self> {
         let is_same = |home: &Self| home.ticket().is_some_and(|own| own.key == ticket.key);
         Self::all().ok()?.into_iter().find(is_same)
@@ -57,7 +56,6 @@ impl Home {
 
     /// The ticket with all addresses at which members were seen. `None` once this host knows that
     /// the machine has ended.
-    #[must_use]
     pub fn members(&self) -> Option<Ticket> {
         let mut members: Ticket = fs::read_to_string(self.dir.join(MEMBERS)).ok()?.parse().ok()?;
         members.extend(self.ticket().into_iter().flat_map(|ticket| ticket.addresses));
@@ -93,7 +91,6 @@ impl Home {
 
 impl Ticket {
     /// The ticket with the further addresses that this host remembers for its machine.
-    #[must_use]
     pub fn with_known_members(&self) -> Self {
         let (mut ticket, known) = (self.clone(), Home::with_ticket(self));
         ticket.extend(

@@ -24,20 +24,17 @@ const RESERVE_BYTES: usize = 32 << 10;
 
 impl Home {
     /// Whether the guest has started and not ended for good, so that a restart would continue it.
-    #[must_use]
     pub fn has_unfinished_guest(&self) -> bool {
         let has = |name| self.dir.join(name).exists();
         has(MACHINE) && !has(UNSTARTED) && (!self.has_ended() || self.is_stopped())
     }
 
     /// Whether this host knows that the guest has exited or was stopped.
-    #[must_use]
     pub fn has_ended(&self) -> bool {
         self.outcome().is_some() || self.dir.join(ENDED).exists() || self.is_stopped()
     }
 
     /// Whether the guest was stopped, and its state is kept for a restart.
-    #[must_use]
     pub fn is_stopped(&self) -> bool {
         self.dir.join(STOPPED).exists()
     }
@@ -48,7 +45,6 @@ impl Home {
     }
 
     /// The guest's outcome, if that is a trap or an exit code other than 0.
-    #[must_use]
     pub fn failure(&self) -> Option<Outcome> {
         self.outcome().filter(|outcome| outcome.ending.is_failure())
     }

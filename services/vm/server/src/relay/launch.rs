@@ -24,7 +24,6 @@ fn replica(command: &[OsString], ticket: &Ticket) -> Command {
 }
 
 /// Starts a replica by this command, which is given `--log FILE` and the ticket.
-#[must_use]
 pub fn launch(command: &[OsString], ticket: &Ticket, log: &Path) -> Command {
     let mut replica = replica(command, ticket);
     replica.arg("--log").arg(log).kill_on_drop(true);
@@ -39,7 +38,6 @@ pub(crate) fn spawn_local(command: &[OsString], ticket: &Ticket) -> Result<Child
 }
 
 /// The delay before the next start, after `failures` consecutive failed replicas.
-#[must_use]
 pub fn backoff(failures: u32) -> Duration {
     (Duration::from_millis(50) * ((1 << failures.min(10)) - 1)).min(Duration::from_secs(30))
 }

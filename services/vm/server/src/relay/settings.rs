@@ -31,7 +31,6 @@ impl Settings {
     const MEMBER_FILE: &str = "member";
 
     /// Reads the settings. `None` if no relay has run in this home.
-    #[must_use]
     pub fn read(home: &Home) -> Option<Self> {
         Self::read_file(home, Self::FILE)
     }
@@ -41,7 +40,6 @@ impl Settings {
     }
 
     /// The settings for the relay of a restart. `None` if this host has been neither relay nor replica.
-    #[must_use]
     pub fn for_restart(home: &Home) -> Option<Self> {
         match (Self::read(home), Self::read_file(home, Self::MEMBER_FILE)) {
             // A later relay has no address of its own for members.
@@ -64,7 +62,6 @@ impl Settings {
     }
 
     /// Whether the machine's replicas run on this host, and do not join.
-    #[must_use]
     pub fn is_local(&self) -> bool {
         self.listen.is_none()
     }

@@ -6,7 +6,7 @@ use std::path::Path;
 use serde::Deserialize;
 use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
-use synod_cli::moving::{Findings, MoveArgs, Match};
+use synod_cli::moving::{Findings, Match, MoveArgs};
 use synod_zookeeper_client::{Client, Offered};
 use synod_zookeeper_core::{CONFIG, Error, Node, Request, State, Tree, parent};
 

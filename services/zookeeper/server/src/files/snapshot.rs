@@ -84,9 +84,7 @@ fn decode(bytes: &[u8]) -> Result<State, Malformed> {
 }
 
 /// Writes a snapshot into the folder `version-2` of a data directory. Returns the file's path.
-///
-/// # Errors
-/// If that folder has files, or cannot be written. No file is left then.
+/// Fails if that folder has files, or cannot be written. No file is left then.
 pub fn write_snapshot(state: &State, data_dir: &Path) -> Result<PathBuf, Error> {
     // ZooKeeper would replay older logs on top of the snapshot, and trust its old files of epochs.
     let folder = data_dir.join(FOLDER);

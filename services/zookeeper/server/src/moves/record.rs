@@ -21,7 +21,6 @@ pub const SERVERS_VARIABLE: &str = "_SYNOD_ZOOKEEPER_SERVERS";
 const FILE: &str = "synod-moved";
 
 /// The lines that replace those of `in_file`.
-#[must_use]
 pub fn moved_servers(data_dir: &Path, in_file: &Ensemble) -> Ensemble {
     let text = std::fs::read_to_string(data_dir.join(FILE)).unwrap_or_default();
     let (before, moved) = text.split_once("\n\n").unwrap_or_default();
@@ -33,9 +32,7 @@ pub fn moved_servers(data_dir: &Path, in_file: &Ensemble) -> Ensemble {
 }
 
 /// Checks that a node could open its ports now.
-///
-/// # Errors
-/// A message that names the address.
+/// The error is a message that names the address.
 pub fn check_ports(node: &Node) -> Result<(), ErrorMessage> {
     Listening::check(node, &Resolver::default()).map_err(|error| error.what.into())
 }

@@ -11,7 +11,9 @@ use synod_consensus::Outcome;
 use synod_engine::{FoundingId, NodeId, Random, Without};
 use synod_engines::Wired;
 use synod_engines::settings::LogSettings;
-use synod_founding::{Answer, Standpoint, Founder, RULES, Regard, Request, Stage, State, Step, link};
+use synod_founding::{
+    Answer, Founder, RULES, Regard, Request, Stage, Standpoint, State, Step, link,
+};
 use synod_log::Part;
 use synod_sim::Wipe;
 

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use synod_redis_keyspace::command::COMMANDS;
 use synod_election::failover::hosted::Role;
 use synod_engine::NodeId;
+use synod_redis_keyspace::command::COMMANDS;
 
 use super::{Rig, assert_contains, assert_replies, until};
 

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use synod_engine::NodeId;
 use synod_error::ErrorMessage;
 use synod_io::sync::lock;
-use synod_net::{PortProtocol, Port};
+use synod_net::{Port, PortProtocol};
 use synod_runtime::{Call, Operation};
 use synod_tls::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -26,7 +26,8 @@ use crate::durable::replica::Waiter;
 use crate::peer_port::serve_nodes;
 
 const MARK: &str = "SYNSENTI";
-const PORT: Port = Port::Claimed(&PortProtocol { ports: &[Port::Peer], starts: &[MARK], except: &[] });
+const PORT: Port =
+    Port::Claimed(&PortProtocol { ports: &[Port::Peer], starts: &[MARK], except: &[] });
 
 /// Interval between exchanges while nobody asks for a view.
 const INTERVAL: Duration = Duration::from_millis(500);

@@ -2,9 +2,9 @@
 //!
 //! A description has only those of Sentinel's fields that have a true value here.
 
-use synod_redis_keyspace::Reply;
 use synod_engine::NodeId;
 use synod_error::ErrorMessage;
+use synod_redis_keyspace::Reply;
 
 use super::Session;
 use crate::client::{shown, subcommand};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use synod_redis_durable::Channel;
 use synod_io::sync::lock;
+use synod_redis_durable::Channel;
 
 use super::commands::{other_sentinels, sentinel_id};
 use crate::durable::directory::View;

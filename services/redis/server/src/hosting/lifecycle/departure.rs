@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use synod_redis_core::{CopyStatus, Map, Members, ShardId, Survey};
 use synod_engine::NodeId;
 use synod_lifecycle::{Departure, Problem};
+use synod_redis_core::{CopyStatus, Map, Members, ShardId, Survey};
 
 use super::problems::affecting;
 
@@ -59,8 +59,8 @@ fn is_last_copy(node: NodeId, shard: ShardId, survey: &Survey) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use synod_redis_core::HostStatus;
     use synod_engine::Instant;
+    use synod_redis_core::HostStatus;
 
     use super::*;
 

@@ -1,9 +1,9 @@
 //! The problems that `status`, `doctor` and `/metrics` report.
 
-use synod_redis_core::{Map, ShardId};
-use synod_redis_keyspace::Policy;
 use synod_engine::{Instant, NodeId};
 use synod_lifecycle::Problem;
+use synod_redis_core::{Map, ShardId};
+use synod_redis_keyspace::Policy;
 
 use crate::hosting::control::State;
 use crate::hosting::history::{Lost, Trouble};

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use synod_redis_client::{Connection, encode};
-use synod_redis_core::{Addresses, Map, Picture, Report, SLOTS, ShardId, SlotRange};
-use synod_redis_keyspace::command::Command;
-use synod_redis_keyspace::{Protocol, Reply};
 use synod_election::failover::hosted::{Assignment, CopyReport, Role};
 use synod_engine::{Instant, NodeId};
 use synod_http::Security;
 use synod_net::{Arrival, Port};
+use synod_redis_client::{Connection, encode};
+use synod_redis_core::{Addresses, Map, Picture, Report, SLOTS, ShardId, SlotRange};
+use synod_redis_keyspace::command::Command;
+use synod_redis_keyspace::{Protocol, Reply};
 use synod_tls::Connector;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
