@@ -30,7 +30,7 @@ pub trait Engine: Clone + Sized {
     type Task: Clone + Debug;
     /// The result of a finished task; `()` if there is none.
     type Output: Clone + Debug;
-    /// The safety rules in force. Servers use [`Sound`](crate::Sound); `runtime` accepts no other.
+    /// The safety rules in force. `runtime` accepts only logs with [`Sound`](crate::Sound).
     type Rules;
     /// A read-only view of the state for traces, scripts and the lab.
     type View: Display + PartialEq;

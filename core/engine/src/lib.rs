@@ -44,7 +44,7 @@
 //! # Rules and invariants
 //!
 //! Every safety rule that a protocol depends on is a method of its `Rules` parameter, declared with
-//! [`rules!`]. [`Sound`] enables all rules and is what servers run. [`Without`] disables some, to
+//! [`rules!`]. [`Sound`] enables all rules, as in the logs of servers. [`Without`] disables some, to
 //! show what they prevent. [`Invariants`] are checkers that observe the steps of all nodes.
 //!
 //! # Embedding

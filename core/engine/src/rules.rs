@@ -4,7 +4,7 @@
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Sound;
 
-/// Disables a set of rules chosen at run time. No server accepts this type.
+/// Disables a set of rules chosen at run time. The default disables none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Without(u64);
 

@@ -6,7 +6,7 @@ use std::convert::Infallible;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use synod_consensus::{ReplicatedLog, StateMachine};
-use synod_engine::{Engine, Sound};
+use synod_engine::Engine;
 use synod_replica::Duties;
 
 /// A replicated log that can run on sockets and disks. Implemented for every log with serializable
@@ -40,7 +40,6 @@ pub trait HostedWorker:
         Request: Send,
         Event: Send,
         Task: Send,
-        Rules = Sound,
     > + Send
     + 'static
 {
@@ -54,7 +53,6 @@ impl<E> HostedWorker for E where
             Request: Send,
             Event: Send,
             Task: Send,
-            Rules = Sound,
         > + Send
         + 'static
 {

@@ -200,7 +200,7 @@ impl Tracer {
             match parts.last_mut().filter(|_| identity.is_some() && identity == previous) {
                 Some(part) => part.names.push((*name).into()),
                 None => {
-                    parts.push(Member { names: vec![(*name).into()], shape, is_required: false })
+                    parts.push(Member { names: vec![(*name).into()], shape, is_required: false });
                 }
             }
             previous = identity;

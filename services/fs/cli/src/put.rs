@@ -60,7 +60,7 @@ impl Uploaded {
         if json {
             print_json(&json!(self));
         } else {
-            confirm(format_args!("written to {}", crate::show::one_line(self.path.as_str())));
+            confirm(format_args!("written to {}", one_line(self.path.as_str())));
         }
     }
 }

@@ -205,7 +205,7 @@ impl Namespace {
             Row::Tail(handle, length) => self.chunks.restore_tail(handle, length),
             Row::Draft(id, until_ms) => self.objects.keep_draft(id, until_ms),
             Row::Upload(name, upload) => {
-                self.objects.add_upload(name, upload, |id| self.tree.size_of(id))
+                self.objects.add_upload(name, upload, |id| self.tree.size_of(id));
             }
             Row::Part(name, id) => self.objects.restore_part(name, id),
             Row::Removal(number, record) => self.trash.restore_record(number, record),

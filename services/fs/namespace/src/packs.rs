@@ -278,7 +278,7 @@ impl Namespace {
             PackOp::Unpack(members) => {
                 for (handle, contents) in members {
                     self.chunks.unpack(handle, contents, &self.context, &mut |removed| {
-                        self.leases.revoke(removed)
+                        self.leases.revoke(removed);
                     });
                 }
             }
@@ -301,7 +301,7 @@ impl Namespace {
             let extent = Extent { source, offset, length };
             match file {
                 None if self.chunks.logged().contains(handle) => {
-                    self.chunks.pack_logged(handle, extent)
+                    self.chunks.pack_logged(handle, extent);
                 }
                 Some(file) if self.may_pack(file, handle) => {
                     let revoke = &mut |removed| self.leases.revoke(removed);

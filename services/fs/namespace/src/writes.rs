@@ -244,7 +244,7 @@ impl Namespace {
             if let Some(size) = update.size {
                 self.leases.revoke_file(id);
                 self.chunks.truncate(id, layout, size, &self.context, &mut |removed| {
-                    self.leases.revoke(removed)
+                    self.leases.revoke(removed);
                 });
                 self.tree.set_length(id, size, &self.context);
             }

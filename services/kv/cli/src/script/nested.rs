@@ -12,6 +12,7 @@ use super::{Mistake, Section, Word, action, compare, words};
 /// - In a branch, `if` starts a nested transaction, and `end` ends it.
 /// - `put` takes `--lease ID`, and `get` takes `--revision N`.
 /// - `KEY lease = ID` compares the lease of a key.
+///
 /// Fails with [`Mistake`] if the syntax is invalid.
 pub(crate) fn parse_nested(text: &str) -> Result<Txn, Mistake> {
     let mut parser = Parser::default();

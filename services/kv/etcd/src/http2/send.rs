@@ -91,10 +91,10 @@ impl<S: Service> Connection<S> {
                     put_block(id, 0, &block, &mut self.must_resize_table, output);
                 }
                 Poll::Ready(ResponsePiece::Counted(data)) => {
-                    (stream.unsent, is_counted) = (data, true)
+                    (stream.unsent, is_counted) = (data, true);
                 }
                 Poll::Ready(ResponsePiece::Data(data)) => {
-                    (stream.unsent, is_counted) = (data, false)
+                    (stream.unsent, is_counted) = (data, false);
                 }
                 Poll::Ready(ResponsePiece::End(trailers)) => break trailers,
                 Poll::Ready(ResponsePiece::Abort) => return self.reset(id, ErrorCode::Internal),

@@ -12,7 +12,7 @@ use synod_consensus::Index;
 use synod_engine::{NodeId, Random, Without};
 use synod_engines::settings::LogSettings;
 use synod_engines::{Raft, Wired};
-use synod_replica::comparison::{RULES, Report, Standing, Verdict, judge};
+use synod_replica::comparison::{Agreement, RULES, Report, Standing, judge};
 
 use super::stage::Stage;
 
@@ -153,18 +153,18 @@ impl<L: Wired<Rules = Without>> Run<L> {
         for id in self.up() {
             let node = self.nodes.get_mut(&id).unwrap();
             match judge(id, &members, &reports, self.rules) {
-                Verdict::Unanimous => {
+                Agreement::Unanimous => {
                     node.standing = Standing::Agrees;
                     node.is_copy = false;
                     self.right = node.value.clone();
                 }
-                Verdict::Agrees => node.standing = Standing::Agrees,
-                Verdict::Disputed(others) => node.standing = Standing::Disputed(others),
-                Verdict::Inconclusive => {}
-                Verdict::Differs(_) if node.value == self.right => {
+                Agreement::Agrees => node.standing = Standing::Agrees,
+                Agreement::Disputed(others) => node.standing = Standing::Disputed(others),
+                Agreement::Inconclusive => {}
+                Agreement::Differs(_) if node.value == self.right => {
                     return Err(Violation::RightReplicaRejected);
                 }
-                Verdict::Differs(majority) => {
+                Agreement::Differs(majority) => {
                     node.standing = Standing::Unknown;
                     node.is_copy = true;
                     self.lines(id)[VALUE] = self.nodes[&majority[0]].value.clone();
