@@ -3,7 +3,7 @@
 
 use futures_util::future::join_all;
 use synod_cli::target::Target;
-use synod_lifecycle::{Placement, Problem};
+use synod_lifecycle::Placement;
 
 use super::report::NODE_DOWN;
 use crate::finding::Finding;

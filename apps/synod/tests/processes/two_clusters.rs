@@ -55,7 +55,7 @@ async fn commands_pass_over_another_cluster_at_a_members_address_and_doctor_name
     cluster.ready().await;
     until("node 2 knows the port of node 1", async || {
         let status = zookeeper_status(&cluster.https[1..2], &Connector::default()).await.ok()?;
-        (status["servers"][0]["address"] == first_server).then_some(())
+        (status.servers.first()?.address.as_ref() == Some(&first_server)).then_some(())
     })
     .await;
     cluster.signal(1, rustix::process::Signal::TERM);

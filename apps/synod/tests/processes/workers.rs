@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::os::unix::fs::fchown;
 use std::process::Command;
 
-use synod_fs_client::wire::{Action, Inquiry, PROTOCOL, Presented, ROUTE, Request, Verdict};
+use synod_fs_client::wire::{Action, Authorization, Inquiry, PROTOCOL, Presented, ROUTE, Request};
 use synod_fs_client::{Client, Options};
 use synod_io::process::KillOnDrop;
 use synod_tls::{Relation, Source};
@@ -126,8 +126,10 @@ async fn a_member_knows_the_callers_of_a_storage_node_by_their_machines() {
         let caller = Presented::anonymous(source, relation);
         let inquiry = Inquiry { caller, revoked: 0, action: Action::Connect };
         match client.links().master(&Request::Authorize(inquiry.into()), TIMEOUT).await.unwrap() {
-            Verdict::Denied(why) => assert!(!is_served && why.contains("trusted_hosts"), "{why}"),
-            verdict => assert!(is_served && verdict == Verdict::Unrestricted, "{source}"),
+            Authorization::Denied(why) => {
+                assert!(!is_served && why.contains("trusted_hosts"), "{why}")
+            }
+            verdict => assert!(is_served && verdict == Authorization::Unrestricted, "{source}"),
         }
     }
 }

@@ -47,8 +47,8 @@ pub struct PortBinding {
 pub enum Key {
     /// The secret of the agent, which covers all its apps. Only nodes and agents get it.
     Agent(Text),
-    /// The key of one claim, which is derived from that secret.
-    PortBinding([u8; 32]),
+    /// The key of one claim, which is derived from that secret. `/tasks/watch` shows this name.
+    Claim([u8; 32]),
 }
 
 /// The address of an instance.

@@ -36,13 +36,13 @@ fn derive(secret: &str, claim: &PortBinding) -> [u8; 32] {
 fn key_of(target: &Target) -> [u8; 32] {
     match &target.key {
         Key::Agent(secret) => derive(secret, &target.claim),
-        Key::PortBinding(key) => *key,
+        Key::Claim(key) => *key,
     }
 }
 
 /// The target for a user, who may ask about its claim and about no other.
 pub fn narrow_key(target: Target) -> Target {
-    Target { key: Key::PortBinding(key_of(&target)), ..target }
+    Target { key: Key::Claim(key_of(&target)), ..target }
 }
 
 /// Answers the question on a connection. `claim` gives the true claim about a port and a fixed port.
@@ -94,6 +94,12 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+
+    #[test]
+    fn a_narrowed_key_has_the_name_that_released_commands_read() {
+        let target = narrow_key(Target::unconfirmed("".into(), 80));
+        assert!(serde_json::to_value(target).unwrap()["key"]["Claim"].is_array());
+    }
 
     #[tokio::test]
     async fn only_the_key_of_the_true_claim_reads_an_answer() {
