@@ -127,7 +127,7 @@ async fn a_member_knows_the_callers_of_a_storage_node_by_their_machines() {
         let inquiry = Inquiry { caller, revoked: 0, action: Action::Connect };
         match client.links().master(&Request::Authorize(inquiry.into()), TIMEOUT).await.unwrap() {
             Authorization::Denied(why) => {
-                assert!(!is_served && why.contains("trusted_hosts"), "{why}")
+                assert!(!is_served && why.contains("trusted_hosts"), "{why}");
             }
             verdict => assert!(is_served && verdict == Authorization::Unrestricted, "{source}"),
         }
