@@ -31,7 +31,7 @@ async fn a_refused_peer_gets_the_reason() {
     let mut another = Vec::new();
     frame::write(HELLO, 0, &mut another, |out| {
         out.extend_from_slice(b"synod/p2");
-        out.extend_from_slice(&13u16.to_le_bytes());
+        out.extend_from_slice(&14u16.to_le_bytes());
         let hello = (CLUSTER, NodeId(1), NodeId(2), Incarnation(7), 0u8);
         synod_codec::encode(&(hello, "viewstamped"), out);
     });
@@ -123,7 +123,7 @@ fn reborn(incarnation: Incarnation) -> Vec<u8> {
     let mut out = Vec::new();
     frame::write(HELLO, 0, &mut out, |out| {
         out.extend_from_slice(b"synod/p2");
-        out.extend_from_slice(&13u16.to_le_bytes());
+        out.extend_from_slice(&14u16.to_le_bytes());
         synod_codec::encode(&(CLUSTER, NodeId(1), NodeId(2), incarnation, 0u8), out);
     });
     out

@@ -38,7 +38,7 @@ fn alone() -> (TempDir, LineNode, SocketAddr) {
 fn introduce(kind: u8, body: &impl serde::Serialize, out: &mut Vec<u8>) {
     frame::write(kind, 0, out, |out| {
         out.extend_from_slice(b"synod/p2");
-        out.extend_from_slice(&13u16.to_le_bytes());
+        out.extend_from_slice(&14u16.to_le_bytes());
         synod_codec::encode(body, out);
     });
 }

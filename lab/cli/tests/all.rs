@@ -294,8 +294,8 @@ fn cargo_up_builds_only_what_a_trial_uses_and_shares_its_crates_with_the_tests()
 fn cargo_demo_shares_its_crates_with_the_tests() {
     let demo = "--edges normal,build --package synod --no-default-features --features demo";
     for name in apart_from_tests(&crates(demo)) {
-        // The first three gain the services, and the others the test tools or the mount.
-        let apart = ["console", "demo", "host", "cast-server", "elect-server"];
+        // The first four gain the services, and the others the test tools or the mount.
+        let apart = ["console", "demo", "host", "node", "cast-server", "elect-server"];
         let is_apart = name.strip_prefix("synod-").is_some_and(|own| apart.contains(&own))
             || ["synod", "nix", "num-traits"].contains(&name.as_str())
             || name.ends_with("-cli") && name != "synod-cli";
