@@ -25,13 +25,23 @@ use crate::exit::{Exit, Failure};
 
 /// Once its input is closed, which happens when this process dies, kills the process in its argument
 /// with its descendants and its group. A process is stopped first, so that it starts no further child.
+///
+/// The tree is listed before the first stop. If this process's death orphans a group with a stopped
+/// member, the kernel sends it SIGHUP, which ends the parents that lead to the other descendants.
 const WATCHDOG: &str = r#"
+    children() { cat /proc/"$1"/task/*/children; }
+    tree() {
+        echo "$1"
+        for child in $(children "$1"); do tree "$child"; done
+    }
     end() {
         kill -s STOP "$1"
-        for child in $(cat /proc/"$1"/task/*/children); do end "$child"; done
+        for child in $(children "$1"); do end "$child"; done
         kill -s KILL "$1"
     }
-    read -r _; end "$1"; kill -s KILL -- "-$1""#;
+    read -r _
+    for process in $(tree "$1"); do end "$process"; done
+    kill -s KILL -- "-$1""#;
 /// The program name of a gate. Its arguments are the paths of two pipes, `json` or `text` for the
 /// format of errors, and the command. The first pipe opens the gate, and the second reports a failure.
 const GATE: &str = "synod-kv-lock-gate";
@@ -174,5 +184,41 @@ impl Running {
     /// Waits for the exit. Safe to cancel and to repeat.
     pub async fn wait(&mut self) -> io::Result<ExitStatus> {
         self.process.wait().await
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::io::{BufRead, BufReader};
+    use std::process::Command;
+
+    use rustix::process::{WaitId, WaitIdOptions, waitid};
+
+    use super::*;
+
+    #[test]
+    fn the_watchdog_finds_descendants_whose_parent_is_hung_up() {
+        let script = "setsid sh -c 'echo; sleep 20; echo survived' & wait";
+        let mut command = Command::new("sh");
+        command.args(["-c", script]).process_group(0).stdout(Stdio::piped());
+        let mut command = command.spawn().unwrap();
+        let mut lines = BufReader::new(command.stdout.take().unwrap()).lines();
+        lines.next();
+
+        let group = Pid::from_child(&command);
+        let mut watchdog = Command::new("sh");
+        watchdog.args(["-c", WATCHDOG, "watchdog", &command.id().to_string()]);
+        let mut watchdog = watchdog.stdin(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+
+        // The kernel does this to a group that becomes an orphan while a member is stopped.
+        let changes = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        waitid(WaitId::Pid(group), changes).unwrap();
+        for signal in [Signal::HUP, Signal::CONT] {
+            kill_process_group(group, signal).unwrap();
+        }
+
+        watchdog.wait().unwrap();
+        command.wait().unwrap();
+        assert_eq!(lines.next().transpose().unwrap(), None);
     }
 }
