@@ -12,6 +12,8 @@ use tokio::net::TcpStream;
 use crate::stream::Duplex;
 use crate::{Certificate, CertificateId, Files, Mode, Pem, Policy, Provenance, Refused};
 
+type Chain = Vec<Vec<u8>>;
+
 /// A stub that cannot be constructed without the feature `rustls`.
 #[derive(Clone, Debug)]
 pub struct Tls(Infallible);
@@ -137,7 +139,7 @@ impl Tls {
     pub(crate) fn connect_blocking(
         &self,
         _: std::net::TcpStream,
-    ) -> io::Result<(Box<dyn Duplex>, Vec<Vec<u8>>)> {
+    ) -> io::Result<(Box<dyn Duplex>, Chain)> {
         match self.0 {}
     }
 }
