@@ -18,7 +18,7 @@ fn exercises(lab: &Lab) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "ci: needs Python"]
+#[ignore = "long: needs Python"]
 fn every_solution_passes_its_check() {
     let Some(lab) = Lab::new() else { return };
     // The later checks are too long in Python. `.ci/course` runs them in Rust, and `course/verify` in both.

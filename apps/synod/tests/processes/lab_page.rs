@@ -9,13 +9,13 @@ fn every_guided_scenario_plays_to_its_end() {
 }
 
 #[test]
-#[ignore = "ci: needs Chromium"]
+#[ignore = "long: needs Chromium"]
 fn every_scenario_ends_in_view_and_no_text_overlaps() {
     in_browser("lab/server", &["layout"]);
 }
 
 #[test]
-#[ignore = "ci: needs Chromium"]
+#[ignore = "long: needs Chromium"]
 fn a_run_is_changed_by_hand_and_shared_as_a_link() {
     in_browser("lab/server", &["by-hand"]);
 }

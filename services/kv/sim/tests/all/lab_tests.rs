@@ -17,13 +17,13 @@ fn passes(engine: EngineName) {
 }
 
 #[test]
-#[ignore = "ci: computes for ten seconds or more"]
+#[ignore = "long: computes for ten seconds or more"]
 fn raft_passes_every_scenario() {
     passes(EngineName::Raft);
 }
 
 #[test]
-#[ignore = "ci: computes for ten seconds or more"]
+#[ignore = "long: computes for ten seconds or more"]
 fn multi_paxos_passes_every_scenario() {
     passes(EngineName::Paxos);
 }
