@@ -366,7 +366,7 @@ pub enum Garbled {
     /// A frame whose payload does not match its kind.
     #[error("{0}")]
     Content(Malformed),
-    /// The same, for a payload that carries names.
+    /// A frame whose payload with named fields does not match its kind.
     #[error("{0}")]
     Named(String),
 }

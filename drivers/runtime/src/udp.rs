@@ -1,5 +1,5 @@
 //! The UDP sockets of a process that hosts an engine: one for each of its addresses. With a key, they
-//! seal and open all datagrams. Without one, they drop those of strangers.
+//! seal and open all datagrams. Without one, they drop those of other users and hosts.
 
 use std::future::poll_fn;
 use std::io;

@@ -61,7 +61,7 @@ impl Course {
     }
 
     /// Plays each scenario with and without its rule, and each exercise with its answer.
-    /// Errors: the first scenario or answer that does not end as its header says.
+    /// Fails with the first scenario or answer whose outcome differs from its header.
     pub fn check(&self, specs: &[Spec]) -> Result<(), CourseError> {
         let mut lab = Lab::with_course(specs.to_vec(), self.clone());
         for scenario in &self.scenarios {

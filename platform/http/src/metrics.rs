@@ -16,7 +16,7 @@ use crate::exposition::Format;
 use crate::health_metrics::HealthMetrics;
 use crate::memory::MemoryMetrics;
 
-/// The metrics of a node. Those of its health exist only as a [`Sample`], which each page needs anew.
+/// The metrics of a node. Those of its health exist only as a [`Sample`], taken for each page.
 pub(crate) struct Metrics {
     registry: Mutex<Registry>,
     ready: Gauge,

@@ -29,7 +29,7 @@ pub struct Status {
     pub state: Map<String, Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsStatus>,
-    /// Whether the node serves strangers.
+    /// Whether the node serves other users and hosts without a login.
     pub insecure: bool,
     /// Services whose data a restore has not written back yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

@@ -97,7 +97,7 @@ impl Journal {
     }
 
     /// Replaces all records atomically, and durably if the journal is synced.
-    /// Fails with [`RewriteError`], which says whether the journal can still be used.
+    /// Fails with [`RewriteError`], which reports whether the journal can still be used.
     pub fn rewrite<T: Serialize>(&mut self, records: &[T]) -> Result<(), RewriteError> {
         let mut bytes = Vec::new();
         for record in records {

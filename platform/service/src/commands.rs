@@ -14,7 +14,7 @@ use synod_cluster::config::Setting;
 /// A parsed command.
 pub trait Run: Debug {
     /// Runs the command. One that keeps running writes its log in `log_format`.
-    /// Errors: a failure that says what happened, and whether anything changed.
+    /// A failure reports what happened, and whether anything changed.
     fn run(self: Box<Self>, log_format: LogFormat) -> Result<Exit>;
 }
 

@@ -35,7 +35,7 @@ pub struct Offered {
     pub skip_acl: bool,
     /// Whether the cluster has users of its own.
     pub users: bool,
-    /// This field and the next two say how a client may connect.
+    /// This field and the next two describe how a client may connect.
     pub sasl: bool,
     pub tls: bool,
     pub plain: bool,

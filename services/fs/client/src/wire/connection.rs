@@ -180,7 +180,7 @@ impl Connection {
     /// Receives a request, unless it would take much more memory than any request of a user.
     pub async fn receive_from_user(&mut self) -> io::Result<Request> {
         let (_, body) = self.framed.receive(parse).await?;
-        // These are the variant indexes of `Request::Command` and `Command::Inode`.
+        // The bytes are the variant indexes of `Request::Command` and `Command::Inode`.
         let max_bytes =
             if body.starts_with(&[0, 5]) { MAX_DENSE_INODE_BYTES } else { MAX_DENSE_BYTES };
         check_density::<Request>(&body, max_bytes).map_err(io::Error::other)?;

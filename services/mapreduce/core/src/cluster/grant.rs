@@ -15,7 +15,7 @@ pub struct Grant {
     /// The prefixes of the paths that the submitter may read.
     pub readable: Vec<String>,
     pub trust: Trust,
-    /// A hash of the user's secret key, which tells the user from a later one of the same name.
+    /// A hash of the user's secret key, which differs for a later user of the same name.
     pub owner_mark: Option<String>,
 }
 

@@ -126,7 +126,7 @@ pub struct DeclareFile {
 pub fn read_request<T: DeserializeOwned>(body: &Value) -> read::Result<T> {
     let mut entries = body.as_object().ok_or("expected an object")?.iter();
 
-    // serde's errors do not say where they are, so the key that is being read is recorded here.
+    // serde's errors have no location, so the key that is being read is recorded here.
     let current = Cell::new(None);
     let entries = std::iter::from_fn(|| {
         current.set(entries.find(|(_, value)| !value.is_null()));
