@@ -46,7 +46,7 @@ pub(crate) struct TableArgs {
     /// The meaning of a column that is given as a number, if the header has such names
     #[arg(long, value_enum, help_heading = HEADING)]
     select_by: Option<SelectBy>,
-    /// The first record names the columns. CSV needs this or --no-header, unless a column is given by name
+    /// The first record names the columns. A table needs this or --no-header, unless a column is given by name
     #[arg(long, help_heading = HEADING)]
     header: bool,
     /// The first record is data; columns are numbered from 1

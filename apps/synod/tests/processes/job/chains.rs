@@ -128,7 +128,7 @@ fn the_output_of_jobs_over_words_and_lines_is_read_exactly() {
             produce(&site, round, command, "out");
 
             let flags =
-                if kinds == word { ["--accept", "plain-quotes"] } else { ["--tsv", "--no-header"] };
+                [if kinds == word { "--accept=plain-quotes" } else { "--tsv" }, "--no-header"];
             let misread = misreadings(&site, "out", ["1", "2"], &flags, &counts(&keys));
             assert_eq!(misread, [""; 0], "round {round}, {command}");
         }
@@ -141,17 +141,18 @@ fn a_count_of_lines_quotes_the_keys_that_the_next_job_would_split() {
     let site = Site::new();
     site.write("in", "Xbox\t360\nXbox\t360\nWii\t2\n");
     produce(&site, 0, "count --lines in", "counted");
-    let sum = ["sum", "--value", "2", "counted"];
-    assert!(site.refused(&sum).contains("--tsv --no-header"));
-    let total = site.printed(&[&sum[..], &["--tsv", "--no-header"]].concat());
+    let sum = ["sum", "--value", "2", "--no-header", "counted"];
+    assert!(site.refused(&sum).contains("--tsv"));
+    let total = site.printed(&[&sum[..], &["--tsv"]].concat());
     assert!(total.ends_with(b"\n2\t3\t1\t2\t1.5\n"));
 }
 
 #[test]
 #[ignore = "ci: starts real processes"]
-fn a_count_of_lines_that_start_with_a_quote_adds_up_without_a_flag() {
+fn a_count_of_lines_that_start_with_a_quote_adds_up_without_a_format() {
     let site = Site::new();
     site.write("in", "\"Hello\n\"Hello\nworld\"\n");
     produce(&site, 0, "count --lines in", "counted");
-    assert!(site.printed(&["sum", "--value", "2", "counted"]).ends_with(b"\n2\t3\t1\t2\t1.5\n"));
+    let total = site.printed(&["sum", "--value", "2", "--no-header", "counted"]);
+    assert!(total.ends_with(b"\n2\t3\t1\t2\t1.5\n"));
 }

@@ -57,7 +57,7 @@ fn only_a_name_or_a_flag_shows_whether_there_is_a_header() {
             assert!(out.is_empty() && errors.contains("--no-header"), "{command}: {errors}");
         }
     }
-    for text in ["city\tcountry\nRome\tIT\n", "city country\nRome IT\n", "city\nRome\n"] {
+    for text in ["city\tcountry\nRome\tIT\n", "city\t2020\nRome\t5\n", "city\nRome\n"] {
         let (out, errors) = over("in", text, "count -c 1");
         assert!(out.is_empty() && errors.contains("--no-header"), "{text:?}: {errors}");
     }
@@ -73,8 +73,9 @@ fn only_a_name_or_a_flag_shows_whether_there_is_a_header() {
 fn each_doubt_fails_the_job_until_a_flag_that_it_names_decides() {
     let table = b"city,amount\nRome,5\nOslo,7\n";
     let total = b"k,v\na,1\nTotal,1\n";
-    let cases: [(&[u8], &str, &str, &str); 25] = [
-        (table, "count -c 1", "--format csv --header", "Oslo\t1\nRome\t1\n"),
+    let cases: [(&[u8], &str, &str, &str); 26] = [
+        (table, "count -c 1", "--header", "Oslo\t1\nRome\t1\n"),
+        (b"city country\nRome IT\n", "count -c 1", "--format text --header", "Rome\t1\n"),
         (table, "count -c 1 --separator ,", "--header", "Oslo\t1\nRome\t1\n"),
         (b"New York\t5\t100\n", "sum --field 3", "--separator \\t", "1\t100\t100\t100\t100\n"),
         (
@@ -186,7 +187,7 @@ fn sorting_a_csv_file_keeps_its_header_on_top_and_its_records_whole() {
 #[ignore = "ci: starts real processes"]
 fn a_late_record_that_lacks_the_tabs_of_the_first_is_refused() {
     let text = "a\t1\n".repeat(40) + "b 2\n";
-    assert!(over("in", &text, "sum --value 2").1.contains("expected 2 fields"));
+    assert!(over("in", &text, "sum --value 2 --no-header").1.contains("expected 2 fields"));
     assert!(over("in", &text, "sum --value 2 --format text").0.contains("41\t42"));
 }
 
@@ -194,8 +195,8 @@ fn a_late_record_that_lacks_the_tabs_of_the_first_is_refused() {
 #[ignore = "ci: starts real processes"]
 fn a_late_record_with_unexpected_quotes_is_refused() {
     for (header, usual, late, command, remedy) in [
-        ("", "a\t1\n", "\"a\t1\nb\"\t1", "sum --value 2", "--tsv --no-header"),
-        ("", "a\t1\n", "\"a\"\t1", "count -c 1", "--tsv --no-header"),
+        ("", "a\t1\n", "\"a\t1\nb\"\t1", "sum --value 2 --no-header", "--tsv"),
+        ("", "a\t1\n", "\"a\"\t1", "count -c 1 --no-header", "--tsv"),
         ("k,v\n", "a,1\n", "a \\\"b\\\",1", "count -c k", "--escape \\"),
     ] {
         let start = header.to_owned() + &usual.repeat(100);
@@ -203,7 +204,7 @@ fn a_late_record_with_unexpected_quotes_is_refused() {
 
         let text = format!("{start}{late}\n");
         let (out, errors) = over("in", &text, &format!("{command} --split 200"));
-        let (flag, _) = remedy.split_once(' ').unwrap();
+        let flag = remedy.split(' ').next().unwrap();
         assert!(out.is_empty() && errors.contains(flag), "{late:?}: {errors}");
         assert_eq!(over("in", &text, &format!("{command} {remedy}")).1, "", "{late:?} {remedy}");
     }
@@ -213,9 +214,15 @@ fn a_late_record_with_unexpected_quotes_is_refused() {
 #[ignore = "ci: starts real processes"]
 fn ordinary_irregular_text_is_in_no_doubt() {
     let log = "GET /a 200\nGET /b 404 not found\n".repeat(20) + "\tGET /c 200\nGET\t/d\t200\n";
-    assert_eq!(over("in", log, "count -c 3"), ("200\t22\n404\t20\n".into(), String::new()));
+    assert_eq!(
+        over("in", log, "count -c 3 --format text"),
+        ("200\t22\n404\t20\n".into(), String::new())
+    );
     let padded = "a 1\n".repeat(40) + " b  2 \r\n";
-    assert_eq!(over("in", padded, "count -c 2"), ("1\t40\n2\t1\n".into(), String::new()));
+    assert_eq!(
+        over("in", padded, "count -c 2 --format text"),
+        ("1\t40\n2\t1\n".into(), String::new())
+    );
 }
 
 #[test]
@@ -228,9 +235,12 @@ fn counts_of_words_with_quotes_and_of_unusual_keys_add_up() {
         ("{\"a\": 1}\t2\n{\"a\": 2}\t3\n", "2\t5\t", ""),
         ("\t5\nTotal\t1\n", "2\t6\t", ""),
     ] {
-        let (out, errors) = over("in", text, &format!("sum --value 2 --split 7{flags}"));
+        let (out, errors) =
+            over("in", text, &format!("sum --value 2 --no-header --split 7{flags}"));
         assert!(out.lines().nth(1).is_some_and(|line| line.starts_with(total)), "{out}{errors}");
         assert_eq!(errors, "");
     }
-    assert!(over("in", "a\t1\nb\t7\t1\n", "sum --value 2").1.contains("expected 2 fields"));
+    assert!(
+        over("in", "a\t1\nb\t7\t1\n", "sum --value 2 --no-header").1.contains("expected 2 fields")
+    );
 }

@@ -46,7 +46,10 @@ fn sums_of_csv_are_exact_wherever_the_file_is_split() {
 #[ignore = "ci: starts real processes"]
 fn many_keys_are_summed_within_little_memory() {
     let rows = (0..40_000).map(|number| format!("{:05} {}.5\n", number % 20_000, number / 20_000));
-    let totals = over(rows.collect::<String>(), "sum --by 1 --value 2 --workers 1 --memory 4M");
+    let totals = over(
+        rows.collect::<String>(),
+        "sum --by 1 --value 2 --format text --workers 1 --memory 4M",
+    );
     let expected = (0..20_000).map(|key| format!("{key:05}\t2\t2\t0.5\t1.5\t1"));
     assert!(totals.lines().skip(1).eq(expected));
 }
@@ -59,7 +62,7 @@ fn sums_beyond_128_bits_do_not_depend_on_the_order() {
     for (first, split) in [(0, "32M"), (2, "32M"), (4, "9")] {
         let mut numbers = numbers;
         numbers.rotate_left(first);
-        let total = over(numbers.join("\n"), &format!("sum --value 1 --split {split}"));
+        let total = over(numbers.join("\n"), &format!("sum --value 1 --no-header --split {split}"));
         assert!(total.contains(&format!("\n8\t0.100000000000000000000000000001{ends}")), "{total}");
     }
 }

@@ -75,7 +75,7 @@ impl fmt::Display for Doubt {
             Self::MissingField => "the line lacks that field; check --field and --separator, or pass --accept short-records, with which such lines are not counted, or sort as empty",
             Self::ShortRecord => "the record has fewer fields than the first; --accept short-records reads it from the left",
             Self::QuotedSeparator => "the line would be cut inside quotes; pass --column with --csv to read quotes, or --accept plain-quotes",
-            Self::PlainQuotes => "a field between tabs starts with a quote; pass --tsv --no-header if quotes enclose fields, as in a count of lines or columns, or else --accept plain-quotes, as for a count of words",
+            Self::PlainQuotes => "a field between tabs starts with a quote; pass --tsv if quotes enclose fields, as in a count of lines or columns, or else --accept plain-quotes, as for a count of words",
             Self::Backslash => r#"\" may be an escaped quote; pass --escape '\' if it is, or else --escape '"'"#,
             Self::TabsAndSpaces => r"cut at its tabs, the line has other fields than cut at all white space; pass --separator '\t' for the first, or --accept separator for the second",
             Self::Separator => "the file may have another separator, or a title; pass --format, --separator or --skip-lines, or --accept separator",

@@ -97,7 +97,7 @@ impl Row {
         matches!(&self.names[..], [_, count] if count.parse::<u64>().is_ok())
     }
 
-    pub(super) fn has_number(&self) -> bool {
+    fn has_number(&self) -> bool {
         self.names.iter().any(|name| is_number(name))
     }
 
@@ -164,8 +164,9 @@ impl Row {
             }
             [] => Err(message!(
                 "there is no column {column:?}; the first record has {:?}. Pass --skip-lines N if a \
-                 title or comments precede the header, --separator if it was cut wrongly, or \
-                 --no-header and numbers if there is no header",
+                 title or comments precede the header, --separator if it was cut wrongly, --format \
+                 text if white space separates its fields, or --no-header and numbers if there is no \
+                 header",
                 self.names.iter().take(50).map(|name| format!("{name:.60}")).collect::<Vec<_>>()
             )),
         }

@@ -87,7 +87,7 @@ impl Layout {
 
         let has_names = options.wanted().any(|column| options.position(column).is_none());
         let is_csv = has_csv_extension(file)
-            || options.has_header.is_some()
+            || options.has_header == Some(true)
             || options.separator.is_some()
             || options.escape.is_some()
             || options.trims
@@ -98,8 +98,9 @@ impl Layout {
             Some(format) => format,
             // A count of JSON lines has a tab after each key.
             None if is_json(text) && !has_tabs => TableFormat::JsonLines,
-            None if is_csv => TableFormat::Csv,
-            None => TableFormat::Text,
+            // Tabs without a header may be a count of words, whose quotes enclose no fields.
+            None if has_tabs && !is_csv => TableFormat::Text,
+            None => TableFormat::Csv,
         };
         let layout = match format {
             TableFormat::Csv => Self::of_csv(file, lines, options)?,
@@ -107,9 +108,7 @@ impl Layout {
             TableFormat::Text if options.has_header.unwrap_or(has_names) => {
                 Self::of_text_with_header(text, options)?
             }
-            TableFormat::Text if options.format.is_none() && has_tabs => {
-                Self::of_tabs(lines, options)?
-            }
+            TableFormat::Text if options.format.is_none() => Self::of_tabs(lines, options)?,
             TableFormat::Text => Self::of_text(file, lines, options)?,
         };
         Ok(Some(Self { body_start: skipped + layout.body_start, ..layout }))
@@ -158,8 +157,8 @@ impl Layout {
         let mut layout = Self::new(Syntax::Csv(csv));
         // Tabs that only indent or align text leave a field empty. So does a count of empty keys.
         let may_be_aligned = first.filled() < sample.width() && !first.is_count();
-        // Each record of a count has a number, so the next job reads it without a flag.
-        let may_be_header = !first.has_number();
+        // A header such as `city<TAB>2020` looks like a record of a count, so only a flag decides.
+        let may_be_header = options.has_header.is_none();
         layout.doubt(
             &lines[first.start..first.end - 1],
             [(may_be_aligned, Doubt::Separator), (may_be_header, Doubt::Header)],
@@ -181,13 +180,9 @@ impl Layout {
 
         let rows: Vec<_> =
             first_lines(lines).take(2).map(|line| text_row(line, separator)).collect();
-        let may_be_header = match options.format {
-            None => rows.first().is_some_and(|first| !first.has_number()),
-            // The user has asked for plain text, which seldom has a header.
-            Some(_) => options.has_header.is_none() && starts_with_names(&rows),
-        };
-        let may_be_csv = options.format.is_none() && most_lines_have(&SEPARATORS, lines)
-            || separator.is_none() && has_csv_extension(file);
+        // The user has asked for plain text, which seldom has a header.
+        let may_be_header = options.has_header.is_none() && starts_with_names(&rows);
+        let may_be_csv = separator.is_none() && has_csv_extension(file);
         layout.doubt(
             first_lines(lines).next().unwrap_or_default(),
             [(may_be_csv, Doubt::Separator), (may_be_header, Doubt::Header)],

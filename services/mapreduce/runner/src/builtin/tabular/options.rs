@@ -15,8 +15,9 @@ pub struct TableOptions {
     /// The separator of fields. By default CSV has that of its first record, and text has white
     /// space.
     pub separator: Option<u8>,
-    /// Whether CSV starts with column names. By default it does if a column is given by name.
-    /// Otherwise a job over CSV is refused without this setting.
+    /// Whether the table starts with column names. By default it does if a column is given by name.
+    /// Otherwise the job is refused without this setting, unless it reads JSON Lines or `format` is
+    /// [`TableFormat::Text`].
     pub has_header: Option<bool>,
     /// Number of lines to ignore at the start of each file.
     pub skip_lines: u32,

@@ -1,10 +1,14 @@
-//! Tests of the parsers, and of the borders between splits.
+//! Tests of the parsers, of the borders between splits, and of the rule for headers.
 
 use std::io::Cursor;
 
 use super::boundary::record_start;
 use super::csv::{Dialect, MAX_MULTILINE_BYTES, QuoteError, Records, push_unquoted};
 use super::json::{parse_line, push_unescaped};
+use super::{Layout, Rows, TableOptions, prepare};
+use crate::builtin::doubts::{Doubt, Doubts};
+use crate::input::find;
+use crate::{Code, Items, Spec};
 
 /// A reproducible sequence of choices.
 struct Choices(u64);
@@ -152,4 +156,46 @@ fn paths_lead_through_objects_arrays_and_keys_with_dots() {
     let mut plain = Vec::new();
     push_unescaped(br"\u00e9\t\\u\/\ud83d\ude00 \ud83d.", &mut plain);
     assert_eq!(plain, "é\t\\u/😀 \u{fffd}.".as_bytes());
+}
+
+/// Plans a count of the first column in a file without an extension. Returns the layout, or the refusal.
+fn plan_count(text: &str, has_header: Option<bool>) -> Result<Layout, String> {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("in"), text).unwrap();
+    let options = TableOptions { has_header, columns: vec!["1".into()], ..TableOptions::default() };
+    let mut spec = Spec::new(Code::Count(Items::Lines), vec!["in".into()], None);
+    spec.table = Some(options.clone());
+
+    let files = find(&spec, folder.path()).unwrap();
+    prepare(&mut spec, &files).map_err(|error| error.to_string())?;
+    Ok(Layout::read(&files[0], &options).unwrap().unwrap())
+}
+
+#[test]
+fn a_number_in_the_first_record_does_not_show_that_it_is_data() {
+    for text in ["city\t2020\nRome\t5\n", "city,2020\nRome,5\n", "2020\n5\n"] {
+        let refusal = plan_count(text, None).err().unwrap_or_default();
+        assert!(refusal.contains("--no-header"), "{text:?}: {refusal}");
+
+        let header_bytes = text.find('\n').unwrap() + 1;
+        assert_eq!(plan_count(text, Some(true)).unwrap().body_start, header_bytes);
+        assert_eq!(plan_count(text, Some(false)).unwrap().body_start, 0);
+    }
+    for text in ["city 2020\nRome 5\n", "GET /a 200\n"] {
+        assert!(plan_count(text, None).is_err_and(|refusal| refusal.contains("--format")));
+    }
+}
+
+#[test]
+fn quotes_in_a_count_of_words_do_not_join_its_records() {
+    let text = "\"Hello\t1\nbig\t2\nworld\"\t3\n";
+    let layout = plan_count(text, Some(false)).unwrap();
+    let mut rows = Rows::new(text.as_bytes(), &layout);
+    let mut doubts = Doubts::default();
+    let mut count = 0;
+    while matches!(rows.advance(&mut doubts), Ok(true)) {
+        count += 1;
+    }
+    assert_eq!(count, 3);
+    assert!(matches!(doubts.first, Some((Doubt::PlainQuotes, _))));
 }
