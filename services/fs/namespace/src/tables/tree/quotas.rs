@@ -1,6 +1,8 @@
 //! Counts the amounts below each directory that has a [quota](crate::quotas).
 
+use alloc::vec;
 use alloc::vec::Vec;
+use core::cmp::Reverse;
 
 use super::{Context, EntryName, Tree};
 use crate::features::Feature;
@@ -75,7 +77,10 @@ impl Tree {
     /// Counts the amounts of all quotas, once they are enabled or the tree is restored.
     pub(crate) fn follow_all_quotas(&mut self, context: &Context) {
         let limited = self.details.keys().filter(|id| self.attribute(**id, QUOTA).is_some());
-        for id in Vec::from_iter(limited.copied()) {
+        let mut limited = Vec::from_iter(limited.copied());
+        // An outer quota reuses the amounts of the inner ones, so that each entry is counted once.
+        limited.sort_by_cached_key(|id| Reverse(self.ancestors(*id).count()));
+        for id in limited {
             self.follow_quota(id, context);
         }
     }
@@ -87,12 +92,28 @@ impl Tree {
             && context.has(Feature::Quotas)
             && self[id].is_directory()
         {
-            let count = || self.tree_amount(id).wrapping_add(Amount::FILE.negated());
-            let used = self.quotas.get(&id).map_or_else(count, |quota| quota.used);
+            let used = self.quota(id).map_or_else(|| self.amount_below(id), |quota| quota.used);
             self.quotas.insert(id, Quota { limit, used });
         } else {
             self.quotas.remove(&id);
         }
+    }
+
+    /// Does not enter a directory that has a quota, since that knows its amount.
+    fn amount_below(&self, root: InodeId) -> Amount {
+        let mut total = Amount::default();
+        let mut directories = vec![root];
+        while let Some(directory) = directories.pop() {
+            for (_, child) in self.visible(directory, "") {
+                total = total.wrapping_add(self.amount_of(child));
+                if let Some(quota) = self.quota(child) {
+                    total = total.wrapping_add(quota.used);
+                } else if self[child].is_directory() {
+                    directories.push(child);
+                }
+            }
+        }
+        total
     }
 
     /// Counts the tree at an entry that was added, or takes away one that was removed.

@@ -36,3 +36,26 @@ fn quotas_and_indexes_follow_links_copies_and_removals() {
     assert_eq!(tree.quota(top).unwrap().used, Amount { bytes: 0, files: 1 });
     tree.assert_invariants(&context);
 }
+
+#[test]
+fn nested_quotas_are_counted_when_they_are_enabled() {
+    let (mut tree, mut context) = (Tree::default(), Context::default());
+    for path in ["/a/file", "/a/b/file", "/a/b/c/file"] {
+        let path = path.parse().unwrap();
+        let entry = tree.make_parents(&path, "ann", &mut context).unwrap();
+        let file =
+            tree.add(entry, Some(Layout::default()), Access::new("ann", 0o644), &mut context);
+        tree.set_length(file, 7, &context);
+    }
+    let outer = tree.lookup((ROOT, "a")).unwrap();
+    let inner = tree.lookup((outer, "b")).unwrap();
+    for directory in [outer, inner] {
+        let limit = Amount { bytes: 100, files: 10 }.encode();
+        tree.set_attribute(directory, QUOTA.into(), Some(limit), None, &context).unwrap();
+    }
+
+    context.enable(Feature::Quotas);
+    tree.follow_all_quotas(&context);
+    assert_eq!(tree.quota(inner).unwrap().used, Amount { bytes: 14, files: 3 });
+    assert_eq!(tree.quota(outer).unwrap().used, Amount { bytes: 21, files: 5 });
+}
