@@ -2,47 +2,21 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 use synod_cli::outln;
 use synod_cli::output::print_json;
 use synod_cli::target::Target;
 use synod_error::ErrorMessage;
+use synod_fs_client::buckets::{Buckets, CONSOLE_ROUTE, Exposure, PublicKeys};
 use synod_net::http::{Request, StatusCode};
 use tokio::time::timeout;
 
 use crate::http::send;
 use crate::survey::Survey;
 
-const ROUTE: &str = "/fs/console";
 const MAX_ANSWER_BYTES: usize = 64 << 20;
 /// The route waits much longer for a majority than the rest of the report does.
 const TIMEOUT: Duration = Duration::from_secs(5);
-
-#[derive(Default, Deserialize)]
-struct Answer {
-    buckets: Vec<Bucket>,
-    /// Files with a public ACL that were too many to examine.
-    #[serde(default)]
-    unexamined: u64,
-}
-
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
-struct Bucket {
-    name: String,
-    acl: Option<String>,
-    public: Vec<Pattern>,
-    /// The number of objects with a public ACL of their own, and the names of a few.
-    public_objects: u64,
-    examples: Vec<String>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Pattern {
-    keys: String,
-    allows: Vec<String>,
-}
 
 /// Prints nothing if no bucket that the caller may read has anything public.
 pub(super) async fn show(target: &Target, survey: &Survey, as_json: bool) {
@@ -54,7 +28,7 @@ pub(super) async fn show(target: &Target, survey: &Survey, as_json: bool) {
         return;
     };
     let answer = timeout(TIMEOUT, ask(target, &node.address)).await;
-    let Answer { mut buckets, unexamined } = match answer.unwrap_or(Err("timed out".into())) {
+    let Buckets { buckets, unexamined, .. } = match answer.unwrap_or(Err("timed out".into())) {
         Ok(answer) => answer,
         Err(why) if as_json => {
             return print_json(
@@ -64,7 +38,8 @@ pub(super) async fn show(target: &Target, survey: &Survey, as_json: bool) {
         Err(why) => return outln!("hint     public: the buckets could not be examined: {why}"),
     };
 
-    buckets.retain(|bucket| !bucket.lines().is_empty());
+    let mut buckets = Vec::from_iter(buckets.into_iter().map(|bucket| bucket.exposure));
+    buckets.retain(|bucket| !lines(bucket).is_empty());
     if buckets.is_empty() && unexamined == 0 {
         return;
     }
@@ -74,7 +49,7 @@ pub(super) async fn show(target: &Target, survey: &Survey, as_json: bool) {
         );
     }
     for bucket in &buckets {
-        for line in bucket.lines() {
+        for line in lines(bucket) {
             outln!("public   bucket {}: {line}", bucket.name);
         }
     }
@@ -83,41 +58,39 @@ pub(super) async fn show(target: &Target, survey: &Survey, as_json: bool) {
     }
 }
 
-async fn ask(target: &Target, address: &str) -> Result<Answer, ErrorMessage> {
-    let request = Request::post_json(ROUTE, r#""buckets""#);
+async fn ask(target: &Target, address: &str) -> Result<Buckets, ErrorMessage> {
+    let request = Request::post_json(CONSOLE_ROUTE, r#""buckets""#);
     let response = send(target, address, &request).await.map_err(|error| error.reason)?;
     match response.status() {
         StatusCode::OK => {}
         // The node was built without S3, or the caller may see no bucket.
-        StatusCode::NOT_FOUND | StatusCode::FORBIDDEN => return Ok(Answer::default()),
+        StatusCode::NOT_FOUND | StatusCode::FORBIDDEN => return Ok(Buckets::default()),
         _ => return Err(response.into_error().await.reason.into()),
     }
     let body = response.bytes(MAX_ANSWER_BYTES).await.map_err(|error| error.reason)?;
     serde_json::from_slice(&body).map_err(ErrorMessage::new)
 }
 
-impl Bucket {
-    /// Keys are quoted, because they can have any characters.
-    fn lines(&self) -> Vec<String> {
-        let patterns = self.public.iter();
-        let mut lines = Vec::from_iter(patterns.map(|Pattern { keys, allows }| {
-            format!("anyone may {} at {keys:?}", allows.join(", "))
-        }));
-        if let Some(acl) =
-            self.acl.as_ref().filter(|acl| acl.starts_with("public") && lines.is_empty())
-        {
-            lines.push(format!("its ACL is {}", acl.escape_debug()));
-        }
-        if self.public_objects > 0 {
-            let plural = if self.public_objects == 1 { "" } else { "s" };
-            let more = if self.public_objects > self.examples.len() as u64 { ", ..." } else { "" };
-            let names = Vec::from_iter(self.examples.iter().map(|name| format!("{name:?}")));
-            lines.push(format!(
-                "anyone may read {} object{plural} with a public ACL: {}{more}",
-                self.public_objects,
-                names.join(", ")
-            ));
-        }
-        lines
+/// Keys are quoted, because they can have any characters.
+fn lines(bucket: &Exposure) -> Vec<String> {
+    let Exposure { acl, public, public_objects, examples, .. } = bucket;
+    let mut lines = Vec::from_iter(public.iter().map(|PublicKeys { keys, allows }| {
+        format!("anyone may {} at {keys:?}", allows.join(", "))
+    }));
+    if let Some(acl) = acl
+        && acl.starts_with("public")
+        && lines.is_empty()
+    {
+        lines.push(format!("its ACL is {}", acl.escape_debug()));
     }
+    if *public_objects > 0 {
+        let plural = if *public_objects == 1 { "" } else { "s" };
+        let more = if *public_objects > examples.len() as u64 { ", ..." } else { "" };
+        let names = Vec::from_iter(examples.iter().map(|name| format!("{name:?}")));
+        lines.push(format!(
+            "anyone may read {public_objects} object{plural} with a public ACL: {}{more}",
+            names.join(", ")
+        ));
+    }
+    lines
 }

@@ -24,6 +24,7 @@
 //! servers also speak among themselves. The decisions are made by the state machines of
 //! `synod-fs-core`; this crate adds sockets and time.
 
+pub mod buckets;
 mod client;
 pub mod disks;
 mod file;

@@ -14,6 +14,7 @@ use axum::routing::post;
 use axum::{Extension, Router};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use synod_fs_client::buckets::CONSOLE_ROUTE;
 use synod_fs_client::wire::Request;
 use synod_fs_client::{Client, Error, Refusal, check_visible};
 use synod_fs_namespace::chunks::RequestId;
@@ -27,7 +28,6 @@ use synod_io::task::spawn_blocking;
 use crate::master::Master;
 use crate::permit::authorize_by_path;
 
-pub(crate) const PREFIX: &str = "/fs/console";
 /// The number of deletions on a page of the trash.
 const PAGE_DELETIONS: usize = 50;
 /// The id in a command that is only checked for its permissions.
@@ -133,7 +133,7 @@ impl From<Error> for Failure {
 }
 
 pub(crate) fn routes(console: Console) -> Router {
-    Router::new().route(PREFIX, post(serve)).with_state(Arc::new(console))
+    Router::new().route(CONSOLE_ROUTE, post(serve)).with_state(Arc::new(console))
 }
 
 async fn serve(
@@ -165,7 +165,7 @@ impl Console {
             }
             Call::Buckets => {
                 may_ask(Query::Servers)?;
-                self.buckets(caller).await?
+                json!(self.buckets(caller).await?)
             }
             Call::MakeBucket(name) => self.make_bucket(caller, &name).await?,
             Call::Link(link) => {

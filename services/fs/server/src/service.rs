@@ -1,6 +1,7 @@
 //! The file system in a node: a copy of the master, a chunk server, and WebHDFS.
 
 use synod_error::ErrorMessage;
+use synod_fs_client::buckets::CONSOLE_ROUTE;
 use synod_fs_namespace::{Maintenance, Namespace};
 use synod_http::{Hosted, Needs};
 use synod_runtime::{AnySeed, Handle, Oneshot};
@@ -70,7 +71,7 @@ fn seed(base: &mut Base<'_>, service: &Service) -> Result<Vec<AnySeed>, ErrorMes
         let shown = server.shown().streaming(crate::webhdfs::routes(server.client(), id));
         let shown = shown.needs(crate::webhdfs::PREFIX, Needs::User);
         let routes = server.console(s3);
-        let shown = shown.streaming(routes).needs(console::PREFIX, Needs::User);
+        let shown = shown.streaming(routes).needs(CONSOLE_ROUTE, Needs::User);
         let hosted = Hosted::new(shown).with_lifecycle(server.lifecycle());
         Ok(Front { shown: Some(hosted), stop: Some(Box::pin(server.stop())), attach: None })
     });

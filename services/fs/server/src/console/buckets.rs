@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
 use synod_consensus::StateMachine;
+use synod_fs_client::buckets::{Bucket, Buckets, Exposure, PublicKeys};
 use synod_fs_client::{Error, Refusal};
 use synod_fs_namespace::inode::{InodeAnswer, InodeQuery};
 use synod_fs_namespace::objects::public::{Acl, Action, Grants};
@@ -22,7 +22,7 @@ const MAX_NAMED: usize = 5;
 
 impl Console {
     /// The buckets that the caller may read.
-    pub(super) async fn buckets(&self, caller: &Caller) -> Result<Value, Error> {
+    pub(super) async fn buckets(&self, caller: &Caller) -> Result<Buckets, Error> {
         let root = self.s3.root.clone();
         let entries = match self.client.list(&root).await {
             Err(Error::Refused(Refusal::NotFound)) => Vec::new(),
@@ -43,7 +43,7 @@ impl Console {
     }
 }
 
-fn describe(state: &Namespace, root: &Path, buckets: &[(Path, Status)]) -> Value {
+fn describe(state: &Namespace, root: &Path, buckets: &[(Path, Status)]) -> Buckets {
     let (files, unexamined) = state.published_files(MAX_EXAMINED);
     let mut published = BTreeMap::<&str, Vec<&str>>::new();
     for (bucket, name) in files.iter().filter_map(|path| split(root, path)) {
@@ -54,23 +54,26 @@ fn describe(state: &Namespace, root: &Path, buckets: &[(Path, Status)]) -> Value
         let attributes = attributes(state, path).unwrap_or_default();
         let patterns = Grants::of(path, &attributes).patterns();
         let public = patterns.into_iter().filter_map(|(keys, actions)| {
-            let allows = Vec::from_iter(actions.into_iter().filter_map(verb));
-            (!allows.is_empty()).then(|| json!({ "keys": keys, "allows": allows }))
+            let allows = Vec::from_iter(actions.into_iter().filter_map(verb).map(String::from));
+            (!allows.is_empty()).then_some(PublicKeys { keys, allows })
         });
-        let objects =
-            path.name().and_then(|name| published.get(name)).map_or(&[][..], Vec::as_slice);
-        json!({
-            "name": path.name(),
-            "path": path,
-            "entries": status.size,
-            "owner": status.access.owner,
-            "acl": Acl::of(&attributes).map(Acl::name),
-            "public": Vec::from_iter(public),
-            "public_objects": objects.len(),
-            "examples": objects[..objects.len().min(MAX_NAMED)],
-        })
+        let name = path.name().expect("a bucket is an entry of a directory");
+        let objects = published.get(name).map_or(&[][..], Vec::as_slice);
+        let exposure = Exposure {
+            name: name.into(),
+            acl: Acl::of(&attributes).map(|acl| acl.name().into()),
+            public: public.collect(),
+            public_objects: objects.len() as u64,
+            examples: objects.iter().take(MAX_NAMED).map(|&object| object.into()).collect(),
+        };
+        let owner = status.access.owner.clone();
+        Bucket { path: path.as_str().into(), entries: status.size, owner, exposure }
     });
-    json!({ "root": root, "buckets": Vec::from_iter(buckets), "unexamined": unexamined })
+    Buckets {
+        root: root.as_str().into(),
+        buckets: buckets.collect(),
+        unexamined: unexamined as u64,
+    }
 }
 
 /// The name of the bucket that holds a file, and the rest of the file's path.
