@@ -15,7 +15,7 @@ use synod_engine::{ClusterId, NodeId};
 use synod_io::clock;
 use synod_io::sync::lock;
 use synod_lifecycle::Problem;
-use synod_net::http::{Client, Request, Timeouts};
+use synod_net::http::{Client, ErrorBody, Request, Timeouts};
 use synod_tls::Connector;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -119,7 +119,7 @@ async fn answer(
             (header, format!("{}/{}", cluster.0, node.0)),
             ("content-type", "application/json".into()),
         ];
-        let body = serde_json::json!({ "error": error }).to_string() + "\n";
+        let body = ErrorBody::line(&error);
         std::future::ready((StatusCode::SERVICE_UNAVAILABLE, headers, body))
     };
 

@@ -9,7 +9,7 @@ use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
 use axum::http::{StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use serde_json::json;
+use synod_net::http::ErrorBody;
 use tokio::time::{sleep, timeout};
 
 use crate::admission::ConnectionAuth;
@@ -64,7 +64,7 @@ impl RequestContext {
 
 /// Builds an error response with the body `{"error": why}`.
 pub fn refuse(code: StatusCode, why: impl std::fmt::Display) -> Response {
-    let why = json!({ "error": why.to_string() }).to_string() + "\n";
+    let why = ErrorBody::line(why);
     let mut response = (code, [(CONTENT_TYPE, "application/json")], why).into_response();
     if code == StatusCode::SERVICE_UNAVAILABLE {
         response.headers_mut().insert(RETRY_AFTER, 1.into());

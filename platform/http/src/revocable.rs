@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures_util::future::OptionFuture;
 use hyper::body::Frame;
 use hyper::upgrade::Upgraded;
-use serde_json::json;
+use synod_net::http::ErrorBody;
 
 use crate::descriptors::Descriptors;
 use crate::{Caller, refuse};
@@ -110,10 +110,11 @@ impl<F: Future<Output: Display> + Unpin> HttpBody for RevocableBody<F> {
 
         self.body = None;
         let why = denial.to_string();
-        Poll::Ready(Some(match self.is_lines {
-            true => Ok(Frame::data(format!("{}\n", json!({ "error": why })).into())),
+        Poll::Ready(Some(if self.is_lines {
+            Ok(Frame::data(ErrorBody::line(why).into()))
+        } else {
             // The error breaks the connection, so that a part cannot pass for the whole.
-            false => Err(axum::Error::new(why)),
+            Err(axum::Error::new(why))
         }))
     }
 }

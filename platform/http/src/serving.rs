@@ -11,7 +11,7 @@ use hyper::body::Incoming;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
-use synod_net::http::link;
+use synod_net::http::{ErrorBody, link};
 use synod_net::{Arrival, Port};
 use synod_tls::{Refused, Stream, send_and_close};
 use tokio::net::TcpStream;
@@ -199,7 +199,7 @@ impl SharedProtocol for Http {
         let stream = match arrival {
             Arrival::Accepted(stream) => stream,
             Arrival::LacksTls(mut socket) => {
-                let what = serde_json::json!({ "error": Refused::PLAIN }).to_string() + "\n";
+                let what = ErrorBody::line(Refused::PLAIN);
                 let response = final_response(StatusCode::BAD_REQUEST, "", &what);
                 return send_and_close(&mut socket, &response).await;
             }

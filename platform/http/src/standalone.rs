@@ -16,7 +16,7 @@ use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use prometheus_client::registry::Registry;
 use synod_io::sync::lock;
-use synod_net::http::{Client, Request, Timeouts};
+use synod_net::http::{Client, ErrorBody, Request, Timeouts};
 use synod_tls::{CertificateId, Connector, Refused, Tls, send_and_close};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
@@ -128,7 +128,7 @@ impl Http {
         let stream = match timeout(idle, self.security.accept(socket)).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(Refused::Plain(mut socket))) => {
-                let why = serde_json::json!({ "error": Refused::PLAIN }).to_string() + "\n";
+                let why = ErrorBody::line(Refused::PLAIN);
                 let response = final_response(StatusCode::BAD_REQUEST, "", &why);
                 return send_and_close(&mut socket, &response).await;
             }

@@ -14,6 +14,7 @@
 
 mod client;
 mod connect;
+mod error_body;
 pub mod founding;
 pub mod link;
 mod request;
@@ -23,6 +24,7 @@ mod web_file;
 
 pub use client::{Client, Timeouts};
 pub use connect::upgraded;
+pub use error_body::ErrorBody;
 pub use hyper::{StatusCode, header};
 pub use request::Request;
 pub use response::{LOST_LEADER, Response, UNCHANGED};

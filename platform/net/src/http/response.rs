@@ -8,10 +8,10 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::header::LOCATION;
 use hyper::{HeaderMap, StatusCode};
-use serde_json::Value;
 use synod_tls::Stream;
 use tokio::time::timeout;
 
+use super::ErrorBody;
 use super::client::{TIMED_OUT, describe};
 use crate::{Error, Framed, Outcome};
 
@@ -86,11 +86,10 @@ impl Response {
         let lost_leader = self.headers().get(LOST_LEADER).and_then(|value| value.to_str().ok());
         let lost_server: Option<Box<str>> = lost_leader.map(Into::into);
         let body = self.bytes(MAX_ERROR_BYTES).await.unwrap_or_default();
-        let body: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let Some(message) = body["error"].as_str() else {
+        let Some(message) = ErrorBody::message(&body) else {
             return Error { lost_server, ..Error::new(outcome, &address, status) };
         };
-        let message = message.split_once(UNCHANGED).map_or(message, |(reason, _)| reason);
+        let message = message.split_once(UNCHANGED).map_or(&*message, |(reason, _)| reason);
         // Control characters from a server must not reach a terminal.
         Error {
             lost_server,

@@ -13,12 +13,11 @@ use std::time::Duration;
 
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use synod_codec::frame::{self, Frame};
 use synod_codec::{decode, encode};
 use synod_io::random;
 use synod_net::hello::{Hello, Version};
-use synod_net::http::{Request, upgraded};
+use synod_net::http::{ErrorBody, Request, upgraded};
 use synod_net::{Framed, named};
 use synod_tasks_core::routes::Table;
 use synod_tasks_core::{ContainerId, ToAgent, ToMaster};
@@ -183,8 +182,8 @@ pub async fn connect(masters: &mut Masters) -> io::Result<((Reader, Writer), Opt
     masters.forget_leader();
     if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
         let status = answer.status();
-        let body: Value = serde_json::from_slice(&body(answer).await?).unwrap_or_default();
-        let why = body["error"].as_str().map(|why| format!(": {why}")).unwrap_or_default();
+        let why = ErrorBody::message(&body(answer).await?);
+        let why = why.map(|why| format!(": {why}")).unwrap_or_default();
         return Err(io::Error::other(format!("a node answers {status} to {ROUTE}{why}")));
     }
     let version = HELLO.agree(Hello::from_headers(answer.headers())).map_err(io::Error::other)?;

@@ -12,11 +12,12 @@ use std::time::Duration;
 use http_body_util::BodyExt;
 use hyper::StatusCode;
 use hyper::body::Body;
-use serde_json::{Value, json};
+use serde_json::json;
 use synod_error::{ErrorMessage, bail};
 use synod_io::size;
 use synod_io::sync::lock;
 use synod_io::task::spawn_blocking;
+use synod_net::http::ErrorBody;
 use synod_runtime::DiskReserve;
 use synod_tasks_client::files::{DOWNLOAD_ROUTE, Hasher, Origin, Uri};
 use synod_tasks_client::http::{Ask, Response, body};
@@ -202,10 +203,9 @@ impl Downloader {
         let mut why = format!("the server answers {status}");
         if let Origin::Stored(_) = uri.origin
             && let Ok(text) = body(response).await
-            && let Some(error) =
-                serde_json::from_slice::<Value>(&text).unwrap_or_default()["error"].as_str()
+            && let Some(error) = ErrorBody::message(&text)
         {
-            why = error.into();
+            why = error;
         }
         let is_busy = matches!(status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS);
         Err(Failure { why, is_transient: is_busy || status.is_server_error() })
