@@ -29,11 +29,11 @@ pub(super) struct Peer {
     log_silent_ticks: u32,
     /// Consecutive ticks at which the peer could not serve the guest's own address.
     unplugged_ticks: u32,
-    claim: Option<Claim>,
+    claim: Option<ArbiterRequest>,
 }
 
 #[derive(Clone, Debug)]
-struct Claim {
+struct ArbiterRequest {
     epoch: u64,
     is_in_flight: bool,
     has_failed: bool,
@@ -82,7 +82,7 @@ impl Peer {
     pub(super) fn claim(&mut self, core: &mut Core, cx: &mut Cx<'_>, epoch: u64, why: Suspicion) {
         if self.claim.is_none() {
             notify(cx, Notice::Suspects(self.id, why));
-            self.claim = Some(Claim {
+            self.claim = Some(ArbiterRequest {
                 epoch: epoch + 1,
                 is_in_flight: false,
                 has_failed: false,
