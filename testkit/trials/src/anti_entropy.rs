@@ -31,7 +31,6 @@ pub const TRIAL: Trial = Trial {
         "duplicate delivered",
         "partition",
     ],
-    sound: |plan, _| run_without(plan, Without::default()),
     without: run_without,
 };
 

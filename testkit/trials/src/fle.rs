@@ -32,7 +32,6 @@ pub(crate) const TRIAL: Trial = Trial {
         "duplicate delivered",
         "partition",
     ],
-    sound: |plan, _| run_without(plan, Without::default()),
     without: run_without,
 };
 

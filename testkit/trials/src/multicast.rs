@@ -43,7 +43,6 @@ pub(crate) const TRIAL: Trial = Trial {
         "partition",
         "a member paused in a conversation",
     ],
-    sound: |plan, _| run_without(plan, Without::default()),
     without: run_without,
 };
 

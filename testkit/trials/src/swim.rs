@@ -29,7 +29,6 @@ pub const TRIAL: Trial = Trial {
         "a member was forgotten",
         "partition",
     ],
-    sound: |plan, _| run_without(plan, Without::default()),
     without: run_without,
 };
 

@@ -1,6 +1,6 @@
 //! The description shared by all trials.
 
-use synod_engine::{Sound, Without};
+use synod_engine::Without;
 use synod_sim::{Mix, Plan, Run, Transport};
 
 use crate::{
@@ -24,9 +24,6 @@ pub struct Trial {
     pub transports: &'static [Transport],
     /// Coverage points that a thousand runs must reach.
     pub points: &'static [&'static str],
-    /// Makes a run with all rules. The trials here disable none through [`Without`], so that the
-    /// simulator is compiled once per protocol.
-    pub sound: fn(Plan, Sound) -> Run,
     /// Makes a run with some rules disabled. This should not be a generic function, which would be
     /// compiled again in every crate that names the trial's constant.
     pub without: fn(Plan, Without) -> Run,
@@ -63,9 +60,10 @@ impl Trial {
         Plan { seed, mix, transport, ..Plan::default() }
     }
 
-    /// The run of this plan, all rules kept.
+    /// The run of this plan, all rules kept. It disables none through [`Without`], so that the simulator
+    /// is compiled once per protocol.
     pub fn run(&self, plan: Plan) -> Run {
-        (self.sound)(plan, Sound)
+        self.run_without(Without::default(), plan)
     }
 
     /// The run of this plan with some rules taken out.

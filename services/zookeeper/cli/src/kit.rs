@@ -31,14 +31,12 @@ static SIMULATIONS: &[Subject] = &[
     Subject::Alone(Trial {
         name: "zookeeper-paxos",
         about: "ZooKeeper's protocol on Multi-Paxos",
-        sound: |plan, _| run_on(EngineName::Paxos, plan, Default::default()),
         without: |plan, rules| run_on(EngineName::Paxos, plan, rules),
         ..ON_RAFT
     }),
     Subject::Alone(Trial {
         name: "zookeeper-zab",
         about: "ZooKeeper's protocol on ZAB",
-        sound: |plan, _| run_on(EngineName::Zab, plan, Default::default()),
         without: |plan, rules| run_on(EngineName::Zab, plan, rules),
         ..ON_RAFT
     }),

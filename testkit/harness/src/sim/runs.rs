@@ -166,7 +166,6 @@ mod tests {
         mixes: &[Mix::DEFAULT],
         transports: &[Transport::Sessions],
         points: &[],
-        sound: |_, _| panic!("in a restart"),
         without: |_, _| panic!("in a restart"),
     });
 

@@ -2,7 +2,7 @@
 //! [`trial!`](crate::trial) for a service with a `sim` crate.
 
 use synod_consensus::Scripted;
-use synod_engines::{Sound, Wired, Without};
+use synod_engines::{Wired, Without};
 use synod_sim::{Plan, Run};
 use synod_trials::Trial;
 
@@ -22,7 +22,6 @@ macro_rules! trial {
             mixes: $sim::MIXES,
             transports: $sim::TRANSPORTS,
             points: $sim::POINTS,
-            sound: |plan, _| $sim::run(plan, Default::default()),
             without: $sim::run,
         }
     };
@@ -43,7 +42,6 @@ where
         mixes: MIXES,
         transports: TRANSPORTS,
         points: W::POINTS,
-        sound: |plan, Sound| run::<L, W>(plan, Without::default()),
         without: run::<L, W>,
     }
 }
