@@ -61,20 +61,14 @@ pub struct Loaded {
 }
 
 impl Loaded {
-    /// Reads the chunks of a service, for a cluster that starts `now_us` microseconds after 1970.
+    /// Reads the chunks of a service, for a cluster that starts `now_us` microseconds after 1970,
+    /// and must still get the data of the `unrestored` services.
     ///
     /// The log continues at index `now_us`. The old cluster, or an earlier restored one, may have
     /// advanced beyond the backup, but no cluster applies an entry every microsecond. No index or
     /// session is therefore issued twice.
     /// Fails if this program cannot decode the chunks.
-    pub fn read(held: &Held, chunks: Chunks<'_>, now_us: u64) -> Result<Self, String> {
-        Self::read_awaiting(held, chunks, now_us, &[])
-    }
-
-    /// Like [`read`](Self::read), for a cluster that must still get the data of the `unrestored`
-    /// services.
-    /// Fails if this program cannot decode the chunks.
-    pub fn read_awaiting(
+    pub fn read(
         held: &Held,
         chunks: Chunks<'_>,
         now_us: u64,

@@ -4,9 +4,8 @@ use std::path::Path;
 
 use synod_cluster::config::Node;
 use synod_engine::GroupId;
-use synod_http::Hosted;
 use synod_http::backup::external::ExternalData;
-use synod_runtime::{AnyNode, Identity};
+use synod_runtime::Identity;
 
 use crate::SERVICES;
 
@@ -34,11 +33,6 @@ impl Service {
     /// Everything that the service declares.
     pub fn declaration(&self) -> &'static synod_service::Service {
         self.declaration
-    }
-
-    /// The service's HTTP routes, if `node` hosts it and it has no server of its own.
-    pub fn shown(&self, node: &AnyNode) -> Option<Hosted> {
-        (self.declaration.shown)(node, self.group)
     }
 
     /// The name of another service that a node must host together with this one.

@@ -304,12 +304,7 @@ impl Reader {
         // The clock of this machine may be wrong.
         let now_us = clock::now_us().max(manifest.taken_ms * 1_000);
         for (index, held) in manifest.services.iter().enumerate() {
-            each(Loaded::read_awaiting(
-                held,
-                &mut self.chunks_of(index),
-                now_us,
-                &manifest.copied,
-            )?);
+            each(Loaded::read(held, &mut self.chunks_of(index), now_us, &manifest.copied)?);
         }
         Ok(())
     }

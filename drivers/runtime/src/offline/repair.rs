@@ -10,19 +10,16 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use synod_codec::Hash;
 use synod_engine::{Blob, ClusterId, GroupId, Incarnation};
 use synod_io::file::{create_dir_durably, sync_dir};
 use synod_wal::{Cut, Entry, Log, OpenError};
 
-use crate::api::bounds::{HostedLog, HostedWorker};
-use crate::api::engine_group;
+use crate::api::bounds::HostedLog;
 use crate::blobs::file::Flaw;
 use crate::core::log::{Replay, Replayed, Replaying};
 use crate::private::give_to_owner_of;
-use crate::solo::mail::Mail;
 use crate::storage::{commit_marks, group_kinds};
 use crate::volumes::{Volume, VolumeFault, Volumes, files_in};
 use crate::{FaultKind, Identity, IdentityError, Lock, SoundLog};
@@ -58,12 +55,6 @@ impl AnyLog {
     /// Creates a log of type `L`.
     pub fn new<L: HostedLog>(config: L::Config) -> Self {
         Self(Box::new(Replaying(L::new(config))))
-    }
-
-    /// Wraps an engine that is not a log.
-    pub fn engine<E: HostedWorker>(config: E::Config) -> Self {
-        let mail = Arc::new(Mail::<E>::new(0));
-        Self(Box::new(engine_group::Replaying::new(E::new(config), (), mail)))
     }
 }
 
