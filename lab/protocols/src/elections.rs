@@ -45,6 +45,14 @@ fn disagreement(leaders: &[(NodeId, Option<NodeId>)]) -> Vec<Violation> {
     Vec::from_iter(reason.map(|reason| ALL_FOLLOW_ONE_LEADER.unmet(reason)))
 }
 
+/// Checks [`ALL_FOLLOW_ONE_LEADER`].
+fn unmet_goals<S: System<Engine: Elects>>(sim: &SimOf<S>) -> Vec<Violation> {
+    let leaders = sim
+        .engines()
+        .map(|(node, engine)| (node, engine.leadership().map(|leadership| leadership.leader)));
+    disagreement(&leaders.collect::<Vec<_>>())
+}
+
 /// The engine's own view, or only the role `down`.
 fn view<S: System>(sim: &SimOf<S>, node: NodeId) -> Value
 where

@@ -3,7 +3,7 @@
 //! The order of a `HashMap` or a `HashSet` differs between processes, and serde does not distinguish a set
 //! from a list. The order of the items of every collection is therefore ignored.
 
-use std::fmt::{self, Display};
+use std::fmt::Display;
 use std::io::Read;
 use std::sync::OnceLock;
 
@@ -33,16 +33,9 @@ pub(crate) fn program() -> Option<u64> {
     })
 }
 
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the state cannot be serialized")]
 struct Failed;
-
-impl Display for Failed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the state cannot be serialized")
-    }
-}
-
-impl std::error::Error for Failed {}
 
 impl ser::Error for Failed {
     fn custom<T: Display>(_: T) -> Self {

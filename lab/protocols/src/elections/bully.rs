@@ -1,7 +1,6 @@
 //! The bully algorithm.
 
 use serde_json::Value;
-use synod_election::Elects;
 use synod_election::bully::{Bully, Config, MEANINGS, RULES, Safety};
 use synod_engine::{NodeId, Violation, Without};
 use synod_error::ErrorMessage;
@@ -72,9 +71,7 @@ impl System for BullyElection {
     }
 
     fn unmet_goals(&self, sim: &SimOf<Self>) -> Vec<Violation> {
-        let leaders =
-            sim.engines().map(|(node, engine)| (node, engine.leadership().map(|it| it.leader)));
-        super::disagreement(&leaders.collect::<Vec<_>>())
+        super::unmet_goals::<Self>(sim)
     }
 
     fn execute(

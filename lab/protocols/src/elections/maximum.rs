@@ -1,7 +1,6 @@
 //! Election by gossip, with the engine's default rounds and timeouts.
 
 use serde_json::{Value, json};
-use synod_election::Elects;
 use synod_election::maximum::{Config, Direction, MEANINGS, Maximum, RULES, Safety};
 use synod_engine::{Engine, NodeId, Violation, Without, all};
 use synod_error::ErrorMessage;
@@ -99,10 +98,7 @@ impl System for GossipElection {
     }
 
     fn unmet_goals(&self, sim: &SimOf<Self>) -> Vec<Violation> {
-        let leaders = sim
-            .engines()
-            .map(|(node, engine)| (node, engine.leadership().map(|leadership| leadership.leader)));
-        super::disagreement(&leaders.collect::<Vec<_>>())
+        super::unmet_goals::<Self>(sim)
     }
 
     fn execute(

@@ -1,7 +1,6 @@
 //! The ring elections of Chang-Roberts and LeLann.
 
 use serde_json::Value;
-use synod_election::Elects;
 use synod_election::ring::{Config, MEANINGS, Message, RULES, Ring, Safety, Token, Variant};
 use synod_engine::{NodeId, Violation, Without};
 use synod_error::ErrorMessage;
@@ -86,9 +85,7 @@ impl System for RingElection {
     }
 
     fn unmet_goals(&self, sim: &SimOf<Self>) -> Vec<Violation> {
-        let leaders =
-            sim.engines().map(|(node, engine)| (node, engine.leadership().map(|it| it.leader)));
-        super::disagreement(&leaders.collect::<Vec<_>>())
+        super::unmet_goals::<Self>(sim)
     }
 
     fn execute(

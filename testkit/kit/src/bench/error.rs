@@ -9,8 +9,8 @@ pub enum Error {
     #[error("{0}")]
     Unreachable(String),
     /// A write that the benchmark depends on failed.
-    #[error("{0}")]
-    Write(WriteError),
+    #[error(transparent)]
+    Write(#[from] WriteError),
     /// The measurement is not possible in this setup.
     #[error("{0}")]
     Usage(String),
@@ -24,9 +24,3 @@ pub enum Error {
 
 /// The result type of this module.
 pub type Result<T> = std::result::Result<T, Error>;
-
-impl From<WriteError> for Error {
-    fn from(error: WriteError) -> Self {
-        Self::Write(error)
-    }
-}

@@ -5,8 +5,8 @@
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// Invalid settings, or a problem with the files, addresses or processes of the cluster.
-    #[error("{0}")]
-    Cluster(synod_cluster::Error),
+    #[error(transparent)]
+    Cluster(#[from] synod_cluster::Error),
     /// No server answers.
     #[error("{0}")]
     Unreachable(String),
@@ -25,11 +25,5 @@ impl Error {
     /// The refusal of invalid settings.
     pub fn usage(what: String) -> Self {
         Self::Cluster(synod_cluster::Error::new(synod_cluster::Kind::Usage, what))
-    }
-}
-
-impl From<synod_cluster::Error> for Error {
-    fn from(error: synod_cluster::Error) -> Self {
-        Self::Cluster(error)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::any::type_name;
 use std::cell::RefCell;
-use std::fmt::{self, Display};
+use std::fmt::Display;
 
 use serde::de::value::{BorrowedStrDeserializer, U32Deserializer};
 use serde::de::{self, DeserializeSeed, Visitor};
@@ -26,21 +26,14 @@ const MAX_DEPTH: usize = 32;
 pub(super) type Filled<T> = Result<T, Stop>;
 
 /// The end of a run.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("synod-sdk traces this type, and has no value for it")]
 pub(super) enum Stop {
     Missing(&'static str),
     /// The type of this name has called `deserialize_any`.
     Unsupported(&'static str),
     Failed,
 }
-
-impl Display for Stop {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("synod-sdk traces this type, and has no value for it")
-    }
-}
-
-impl std::error::Error for Stop {}
 
 impl de::Error for Stop {
     fn custom<T: Display>(_: T) -> Self {
