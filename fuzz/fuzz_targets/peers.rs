@@ -21,8 +21,7 @@ fuzz_target!(|input: (u8, Vec<u8>)| {
 
 fn again<T: Serialize + DeserializeOwned + Debug>(bytes: &[u8]) {
     let Ok(message) = synod_codec::decode::<T>(bytes) else { return };
-    let mut written = Vec::new();
-    synod_codec::encode(&message, &mut written);
+    let written = synod_codec::to_vec(&message);
     let same: T = synod_codec::decode(&written).expect("what was written is read");
     assert_eq!(format!("{message:?}"), format!("{same:?}"));
 }

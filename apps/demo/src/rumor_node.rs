@@ -93,8 +93,7 @@ struct Network<'a> {
 
 impl Outlets<Gossip> for Network<'_> {
     fn send(&mut self, to: NodeId, message: Message) {
-        let mut bytes = Vec::new();
-        synod_codec::encode(&message, &mut bytes);
+        let bytes = synod_codec::to_vec(&message);
         // The protocol tolerates a lost datagram.
         let is_sent = self.socket.send_to(&bytes, self.all[to.0 as usize]).is_ok();
         if is_sent && let Message::Call { rumors, .. } = message {

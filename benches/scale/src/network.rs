@@ -167,7 +167,7 @@ impl<N: Node> Slot<N> {
         let decode = |bytes: &[u8]| synod_codec::decode(bytes).expect("a node has encoded it");
         let received = self.inbox.drain(..).map(|(from, bytes)| (from, decode(&bytes))).collect();
         let sent = self.node.run(now, received);
-        sent.into_iter().map(|(to, message)| (to, encoded(&message))).collect()
+        sent.into_iter().map(|(to, message)| (to, synod_codec::to_vec(&message))).collect()
     }
 }
 
@@ -191,12 +191,6 @@ impl Meter {
 /// Unlike the wall clock, this does not count the time of other programs.
 fn processor_time() -> Duration {
     clock_gettime(ClockId::ThreadCPUTime).try_into().expect("the time is not negative")
-}
-
-pub fn encoded(value: &impl Serialize) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    synod_codec::encode(value, &mut bytes);
-    bytes
 }
 
 /// Prints the resident memory of this process, divided among `nodes`. Needs Linux.

@@ -18,7 +18,7 @@ use synod_tasks_core::{
     Resource, Restart, Source, Standing, State, Status, ToAgent, ToMaster,
 };
 
-use crate::network::{Mail, Network, Node, encoded, print_memory};
+use crate::network::{Mail, Network, Node, print_memory};
 
 const MASTER: NodeId = NodeId(0);
 const OPERATOR: Link = Link(u64::MAX);
@@ -250,7 +250,7 @@ pub fn measure(size: u64) {
     });
     network.phase_of("idle", 3, |_| {});
     print_memory(1);
-    let routes_bytes = encoded(&master(&mut network).routes()).len();
+    let routes_bytes = synod_codec::to_vec(&master(&mut network).routes()).len();
     println!("with a fixed port, each change sends {routes_bytes} bytes to every agent");
 
     add_agent(&mut network, size + 1);

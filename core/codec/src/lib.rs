@@ -16,5 +16,4 @@ mod value;
 
 pub use density::check_density;
 pub use hash::{Hash, hash, hash_chained};
-pub use value::try_encode;
-pub use value::{Malformed, decode, encode};
+pub use value::{Malformed, decode, encode, to_vec, try_encode};

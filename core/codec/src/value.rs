@@ -16,6 +16,13 @@ pub fn encode<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) {
         .expect("encoding into memory cannot fail for a value of known length");
 }
 
+/// Like [`encode`], into a new vector.
+pub fn to_vec<T: Serialize + ?Sized>(value: &T) -> Vec<u8> {
+    let mut out = Vec::new();
+    encode(value, &mut out);
+    out
+}
+
 /// The bytes of `value`, unless its type cannot be encoded.
 pub fn try_encode<T: Serialize + ?Sized>(value: &T) -> Option<Vec<u8>> {
     let mut out = Vec::new();

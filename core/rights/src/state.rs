@@ -347,11 +347,12 @@ impl StateMachine for Rights {
         let grants = frozen.key_grants.clone().into_iter();
         let grants = grants.map(|(role, grants)| Row::KeyGrants(role, grants));
         let trust = frozen.trust.rows().map(Row::Trust);
-        users.chain(roles).chain(etcd).chain(grants).chain(trust).map(|row| {
-            let mut bytes = Vec::new();
-            synod_codec::encode(&row, &mut bytes);
-            bytes.into()
-        })
+        users
+            .chain(roles)
+            .chain(etcd)
+            .chain(grants)
+            .chain(trust)
+            .map(|row| synod_codec::to_vec(&row).into())
     }
 
     fn restore(&self, chunks: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError> {

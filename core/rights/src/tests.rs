@@ -18,9 +18,7 @@ fn reads(prefix: &str) -> Permission {
 }
 
 fn apply(rights: &mut Rights, command: &Command) -> Response {
-    let mut bytes = Vec::new();
-    synod_codec::encode(command, &mut bytes);
-    rights.apply(Index(1), &bytes)
+    rights.apply(Index(1), &synod_codec::to_vec(command))
 }
 
 fn add(user: &str, roles: &[&str], password: Option<Password>) -> Command {

@@ -49,9 +49,7 @@ impl Fake {
         let begin = Instant::now();
         loop {
             let mut fake = Self::connect(address);
-            let mut offer = Vec::new();
-            synod_codec::encode(message, &mut offer);
-            fake.send(OFFER, &offer);
+            fake.send(OFFER, &synod_codec::to_vec(message));
             if fake.stream.peek(&mut [0; 1]).is_ok_and(|read| read > 0) {
                 let resume = fake.next();
                 assert_eq!(resume.kind, RESUME, "{:?}", resume.payload);
@@ -88,9 +86,7 @@ impl Fake {
 
     /// Offers; returns the answer.
     fn answer_to(&mut self, message: &Message) -> Frame {
-        let mut bytes = Vec::new();
-        synod_codec::encode(message, &mut bytes);
-        self.send(OFFER, &bytes);
+        self.send(OFFER, &synod_codec::to_vec(message));
         self.next()
     }
 
@@ -213,9 +209,7 @@ async fn stream(address: SocketAddr, message: &Message, bytes: &[u8]) {
     let begin = Instant::now();
     while begin.elapsed() < TIMEOUT {
         let mut fake = Fake::connect(address);
-        let mut offer = Vec::new();
-        synod_codec::encode(message, &mut offer);
-        fake.send(OFFER, &offer);
+        fake.send(OFFER, &synod_codec::to_vec(message));
         let mut peek = [0; 1];
         if !fake.stream.peek(&mut peek).is_ok_and(|read| read > 0) {
             tokio::time::sleep(Duration::from_millis(5)).await;

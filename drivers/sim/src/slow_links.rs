@@ -58,9 +58,7 @@ impl LinkDirection {
 
 /// The size of a message on the wire, for [`Sim::with_message_sizes`].
 pub fn encoded_bytes<M: Serialize>(message: &M) -> usize {
-    let mut bytes = Vec::new();
-    synod_codec::encode(message, &mut bytes);
-    bytes.len()
+    synod_codec::to_vec(message).len()
 }
 
 /// The bottlenecks of all nodes. Empty in a run without message sizes.

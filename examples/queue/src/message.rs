@@ -1,7 +1,6 @@
 //! The messages between clients, the queue and its duties.
 
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -121,8 +120,6 @@ impl Command {
     /// Encodes the command for the log.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut bytes = Vec::new();
-        synod_codec::encode(self, &mut bytes);
-        bytes.into()
+        synod_codec::to_vec(self).into()
     }
 }

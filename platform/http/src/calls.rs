@@ -24,7 +24,7 @@ use axum::routing::{MethodRouter, post};
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use synod_codec::encode;
+use synod_codec::to_vec;
 use synod_consensus::{Refusal, StateMachine};
 use synod_engine::NodeId;
 use synod_runtime::{Handle, Oneshot, Outcome};
@@ -79,7 +79,7 @@ where
     {
         let calls = self.clone();
         post(async move |request: JsonRequest| {
-            let command = encoded(&command(request.parse()?));
+            let command = Bytes::from(to_vec(&command(request.parse()?)));
             let admitted = calls.handle.admit(&command, 2 * command.len()).await;
             let _memory = admitted.map_err(refuse_over_quota)?;
             let response =
@@ -342,10 +342,4 @@ fn refused(refusal: Refusal) -> Response {
         _ => StatusCode::SERVICE_UNAVAILABLE,
     };
     refuse(code, format!("{refusal}; nothing was changed"))
-}
-
-fn encoded(command: &impl Serialize) -> Bytes {
-    let mut bytes = Vec::new();
-    encode(command, &mut bytes);
-    bytes.into()
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use prometheus_client::registry::Registry;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use synod_codec::{decode, encode};
+use synod_codec::{decode, to_vec};
 use synod_consensus::{Index, Refusal, RestoreError, Role, StateMachine};
 use synod_engine::{ClusterId, NodeId};
 use synod_io::sync::lock;
@@ -182,8 +182,7 @@ fn shown(me: NodeId, node: &Node<Tray, Oneshot<Tray>>, limits: HttpLimits) -> Ht
     let takers = calls.clone();
     let take = async move |request: JsonRequest| {
         let Take { wait_ms } = serde_json::from_slice(request.body()).unwrap();
-        let mut command = Vec::new();
-        encode(&Command::Take, &mut command);
+        let command = to_vec(&Command::Take);
         let is_nothing = |response: &Response| *response == Response::Nothing;
         let is_there = |tray: &Tray| !tray.0.is_empty();
         let present = std::future::ready;

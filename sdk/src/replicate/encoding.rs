@@ -218,9 +218,7 @@ pub(crate) fn check_type<T: Serialize + DeserializeOwned>() -> Result<(), Mismat
 
 /// Encodes a value with postcard, as the SDK does with its own types.
 pub(crate) fn postcard(value: &impl Serialize) -> Bytes {
-    let mut bytes = Vec::new();
-    synod_codec::encode(value, &mut bytes);
-    exact(bytes)
+    exact(synod_codec::to_vec(value))
 }
 
 /// Like [`postcard`], for a user's value. `None` unless its type reads the result.

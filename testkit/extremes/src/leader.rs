@@ -64,9 +64,7 @@ impl<S: StateMachine<Response: Debug, Answer: Debug>, D: Duties<S>> Leader<S, D>
         extremes: &mut Extremes,
     ) -> S::Response {
         extremes.sending(command);
-        let mut bytes = Vec::new();
-        synod_codec::encode(command, &mut bytes);
-        let response = self.apply(bytes);
+        let response = self.apply(synod_codec::to_vec(command));
         extremes.received(&response);
         response
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use synod_codec::to_vec;
 use synod_consensus::{Contact, Member, MemberRole, Membership};
 use synod_engine::{Incarnation, NodeId};
 
@@ -19,19 +20,13 @@ where
     T: Serialize + DeserializeOwned + PartialEq + Debug,
 {
     let lines: Vec<_> = frozen.lines().collect();
-    let encoded: Vec<_> = values.iter().map(encoded).collect();
+    let encoded: Vec<_> = values.iter().map(to_vec).collect();
     let digits: Vec<_> = encoded.iter().map(hex::encode).collect();
     assert_eq!(digits, lines, "encoded");
     for (value, bytes) in values.iter().zip(encoded) {
         let decoded = synod_codec::decode::<T>(&bytes);
         assert_eq!(decoded.as_ref(), Ok(value), "decoded from {}", hex::encode(&bytes));
     }
-}
-
-fn encoded<T: Serialize>(value: &T) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    synod_codec::encode(value, &mut bytes);
-    bytes
 }
 
 /// The membership in the frozen messages and records of all logs. It must never change.

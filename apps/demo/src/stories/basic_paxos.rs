@@ -102,8 +102,7 @@ fn play(demo: &Demo) -> Result<()> {
 fn cut_after_accept(proxy: &UdpProxy) {
     proxy.cut(1, 2);
     proxy.cut(1, 3);
-    let mut request = Vec::new();
-    synod_codec::encode(&Message::Request { value: "red".into() }, &mut request);
+    let request = synod_codec::to_vec(&Message::Request { value: "red".into() });
     let mut is_cut = false;
     proxy.filter(move |_, datagram| {
         let has = |bytes: &[u8]| datagram.windows(bytes.len()).any(|window| window == bytes);

@@ -48,8 +48,7 @@ impl Packs {
 
     /// Writes a pack durably.
     pub(super) fn write(&self, id: u64, parts: &[u8], index: &Index) -> io::Result<()> {
-        let mut tail = Vec::new();
-        synod_codec::encode(index, &mut tail);
+        let mut tail = synod_codec::to_vec(index);
         tail.extend((parts.len() as u32).to_le_bytes());
         write_file(&self.path(id), &[parts, &tail])
     }

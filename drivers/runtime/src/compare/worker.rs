@@ -111,11 +111,8 @@ impl Worker {
     fn supply(&self, slot: GroupSlot, to: NodeId, frozen: Frozen) -> io::Result<()> {
         let net = &self.net;
         let (blob, claim) = file::write(&net.store, &frozen, &net.stopped)?;
-        let mut offer = Vec::new();
-        synod_codec::encode(
-            &Snapshot { index: frozen.index, epoch: frozen.epoch, blob },
-            &mut offer,
-        );
+        let offer =
+            synod_codec::to_vec(&Snapshot { index: frozen.index, epoch: frozen.epoch, blob });
         drop(frozen);
 
         let group = net.groups.name(slot);

@@ -44,11 +44,7 @@ pub(super) fn write(dir: &Path, state: State) -> io::Result<()> {
 
     let written = match state.stage.id() {
         Some(id) => Written::Founding(id.to_string()),
-        None => {
-            let mut bytes = Vec::new();
-            synod_codec::encode(&state, &mut bytes);
-            Written::Undecided(bytes)
-        }
+        None => Written::Undecided(synod_codec::to_vec(&state)),
     };
     SealedFile::of_log(dir, NAME).write(&toml::to_string(&written).map_err(io::Error::other)?)
 }

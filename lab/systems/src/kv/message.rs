@@ -54,9 +54,7 @@ impl Call {
         let Self { client, number, .. } = *self;
         let command =
             Command::Write { session: SessionId(client.0), number, answered_below: number, op };
-        let mut bytes = Vec::new();
-        synod_codec::encode(&command, &mut bytes);
-        Some(bytes.into())
+        Some(synod_codec::to_vec(&command).into())
     }
 
     pub(super) fn decode(command: &[u8]) -> Option<Self> {

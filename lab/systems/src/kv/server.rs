@@ -60,8 +60,7 @@ impl Server {
     pub(super) fn tick(&mut self, context: &mut Context<'_>) {
         self.set_clock(context);
         if self.log.status().role == Role::Leader {
-            let mut tick = Vec::new();
-            synod_codec::encode(&Command::Tick { elapsed_ms: MAX_TICK_MS }, &mut tick);
+            let tick = synod_codec::to_vec(&Command::Tick { elapsed_ms: MAX_TICK_MS });
             self.last_token += 1;
             let (token, request) = (Token(self.last_token), Request::Propose(tick.into()));
             self.step_log(context, Input::Request { token, request });

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use synod_codec::encode;
+use synod_codec::to_vec;
 use synod_consensus::{Event, Options, Role, Scripted, Task};
 use synod_engine::{Incarnation, Random, Sound};
 use synod_runtime::survivor::Remains;
@@ -68,11 +68,7 @@ where
     cluster.assert_sound();
 
     let disk = |node: &Node<E>| {
-        let encoded = node.records.iter().map(|record| {
-            let mut bytes = Vec::new();
-            encode(record, &mut bytes);
-            bytes
-        });
+        let encoded = node.records.iter().map(to_vec);
         let status = node.engine.status();
         let dead = node.records.len() - node.kept().len();
         Disk { records: encoded.collect(), dead, commit: status.commit, snapshot: status.snapshot }

@@ -193,9 +193,7 @@ impl StepFile {
 }
 
 fn write_lags(path: &Path, lags: &[Lag]) -> io::Result<()> {
-    let mut bytes = Vec::new();
-    synod_codec::encode(&lags, &mut bytes);
-    write_durably(path, &bytes)
+    write_durably(path, &synod_codec::to_vec(&lags))
 }
 
 #[cfg(test)]

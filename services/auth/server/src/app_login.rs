@@ -69,8 +69,7 @@ async fn create(keeper: &Keeper, rights: &Rights, user: &str) -> Result<AccessKe
     let token =
         Token { user: user.into(), name: NAME.into(), digest: key.digest(), expires_s: None };
     let command = Command::AddToken(token);
-    let mut encoded = Vec::new();
-    synod_codec::encode(&command, &mut encoded);
+    let encoded = synod_codec::to_vec(&command);
 
     if let Err(refusal) = keeper.write(encoded).await {
         // The tasks of a new app start together, and only one of their requests adds its key.
@@ -87,9 +86,7 @@ mod tests {
     use super::*;
 
     fn apply(rights: &mut Rights, command: &Command) {
-        let mut encoded = Vec::new();
-        synod_codec::encode(command, &mut encoded);
-        rights.apply(Index(1), &encoded).unwrap();
+        rights.apply(Index(1), &synod_codec::to_vec(command)).unwrap();
     }
 
     #[test]

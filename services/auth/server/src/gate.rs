@@ -170,11 +170,8 @@ mod tests {
             let again = verify(user).as_mut().poll(&mut Context::from_waker(Waker::noop()));
             assert_eq!(again, Poll::Ready(None));
         }
-        let mut command = Vec::new();
-        synod_codec::encode(
-            &Command::SetPassword(ROOT.into(), Some(keep("a guess"))),
-            &mut command,
-        );
+        let command =
+            synod_codec::to_vec(&Command::SetPassword(ROOT.into(), Some(keep("a guess"))));
         sender.send_modify(|rights| rights.as_mut().unwrap().apply(Index(1), &command).unwrap());
         assert!(verify(ROOT).await.is_some());
     }

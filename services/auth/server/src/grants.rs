@@ -100,8 +100,7 @@ mod tests {
         let mut store = |service: &str, prefix: &str| {
             let right =
                 Permission { service: service.into(), prefix: prefix.into(), kind: Kind::Read };
-            let mut command = Vec::new();
-            synod_codec::encode(&Command::Grant("shop".into(), vec![right]), &mut command);
+            let command = synod_codec::to_vec(&Command::Grant("shop".into(), vec![right]));
             rights.apply(Index(1), &command).unwrap();
             covering_siblings(&rights).map(|problem| problem.affected)
         };

@@ -20,7 +20,6 @@ pub fn secret(
     if password.is_none() && configured.is_none() {
         return None;
     }
-    let mut bytes = Vec::new();
-    synod_codec::encode(&(user, own_key, password, configured), &mut bytes);
+    let bytes = synod_codec::to_vec(&(user, own_key, password, configured));
     Some(hex::encode(bytes))
 }

@@ -17,7 +17,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use serde::{Deserialize, Serialize};
-use synod_codec::encode;
+use synod_codec::to_vec;
 use synod_engine::NodeId;
 use synod_fs_namespace::chunks::{Fault, Handle, Lease, Mutation, Stamp, Write};
 use synod_fs_namespace::inode::SessionId;
@@ -167,9 +167,7 @@ impl Request {
     /// Wraps the request with the file's `path`, if given, for the permission check.
     pub(crate) fn within(self, path: Option<&Path>) -> Self {
         let Some(path) = path else { return self };
-        let mut encoded = Vec::new();
-        encode(&self, &mut encoded);
-        Self::Within(path.clone(), encoded)
+        Self::Within(path.clone(), to_vec(&self))
     }
 }
 

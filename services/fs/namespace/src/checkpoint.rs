@@ -8,7 +8,7 @@ use core::iter::{from_fn, once};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_codec::{decode, encode};
+use synod_codec::{decode, to_vec};
 use synod_consensus::RestoreError;
 use synod_engine::NodeId;
 
@@ -87,8 +87,7 @@ fn rows<'a, K: Clone + 'a, V: Clone + 'a>(
 fn pieces(mut rows: impl Iterator<Item = Row>, piece_rows: usize) -> impl Iterator<Item = Bytes> {
     from_fn(move || {
         let page: Vec<Row> = rows.by_ref().take(piece_rows).collect();
-        let mut piece = Vec::new();
-        encode(&page, &mut piece);
+        let piece = to_vec(&page);
         (!page.is_empty()).then(|| piece.into())
     })
 }

@@ -39,9 +39,7 @@ impl Entry {
     /// Encodes the entry for the log.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut bytes = Vec::new();
-        synod_codec::encode(self, &mut bytes);
-        bytes.into()
+        synod_codec::to_vec(self).into()
     }
 
     /// Like `encode`. With a `session`, the command takes effect only while that session lasts.

@@ -59,9 +59,7 @@ impl Amount {
 
     /// The value of the attribute [`QUOTA`] for this limit.
     pub fn encode(self) -> Bytes {
-        let mut bytes = Vec::new();
-        synod_codec::encode(&self, &mut bytes);
-        bytes.into()
+        synod_codec::to_vec(&self).into()
     }
 
     pub(crate) fn without(self, other: Self) -> Self {

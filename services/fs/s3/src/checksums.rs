@@ -261,9 +261,7 @@ impl Sums {
     }
 
     fn encode(&self) -> Bytes {
-        let mut bytes = Vec::new();
-        synod_codec::encode(self, &mut bytes);
-        bytes.into()
+        synod_codec::to_vec(self).into()
     }
 }
 

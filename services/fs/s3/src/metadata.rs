@@ -132,9 +132,7 @@ impl Headers {
         attributes.extend(self.expires_text.clone().map(|text| (EXPIRES_TEXT.into(), text.into())));
         attributes.remove(NAME);
         if *self != Self::default() {
-            let mut bytes = Vec::new();
-            synod_codec::encode(self, &mut bytes);
-            attributes.insert(NAME.into(), bytes.into());
+            attributes.insert(NAME.into(), synod_codec::to_vec(self).into());
         }
         Ok(())
     }

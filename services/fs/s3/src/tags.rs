@@ -43,8 +43,7 @@ fn encode(pairs: impl Iterator<Item = Pair>, max: usize) -> S3Result<Option<Byte
             "there are at most {max} tags, with different keys of 1 to {MAX_KEY_CHARS} characters and values of up to {MAX_VALUE_CHARS}"
         ));
     }
-    let mut bytes = Vec::new();
-    synod_codec::encode(&pairs, &mut bytes);
+    let bytes = synod_codec::to_vec(&pairs);
     Ok((!pairs.is_empty()).then(|| bytes.into()))
 }
 

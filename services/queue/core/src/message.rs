@@ -240,8 +240,6 @@ impl Command {
     /// Encodes the command for the log.
     #[must_use]
     pub fn encode(&self) -> Bytes {
-        let mut bytes = Vec::new();
-        synod_codec::encode(self, &mut bytes);
-        bytes.into()
+        synod_codec::to_vec(self).into()
     }
 }

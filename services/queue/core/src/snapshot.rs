@@ -59,9 +59,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<Queues, RestoreError> {
 /// The state for a digest, a row at a time.
 pub(crate) fn digest_chunks(state: &Queues) -> impl Iterator<Item = Bytes> {
     fn row(row: &impl serde::Serialize) -> Bytes {
-        let mut bytes = Vec::new();
-        synod_codec::encode(row, &mut bytes);
-        bytes.into()
+        synod_codec::to_vec(row).into()
     }
 
     let queues = state.tasks.queues().iter().flat_map(|(name, queue)| {
@@ -159,9 +157,7 @@ mod tests {
             Command::Expire(Epoch(0), 1),
         ];
         for (index, command) in (1..).zip(commands) {
-            let mut bytes = Vec::new();
-            synod_codec::encode(&command, &mut bytes);
-            replayed.apply(Index(index), &bytes);
+            replayed.apply(Index(index), &synod_codec::to_vec(&command));
         }
         let mut restored = decode(&encode(&replayed)).unwrap();
 

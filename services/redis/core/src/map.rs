@@ -234,9 +234,7 @@ impl Map {
     /// the preceding version, so the proposal of a deposed leader cannot undo a later change.
     #[must_use]
     pub fn command(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        synod_codec::encode(&Command::Replace(self.clone()), &mut bytes);
-        bytes
+        synod_codec::to_vec(&Command::Replace(self.clone()))
     }
 }
 
@@ -272,9 +270,7 @@ impl StateMachine for Map {
     }
 
     fn chunks(frozen: &Self) -> impl Iterator<Item = Bytes> {
-        let mut bytes = Vec::new();
-        synod_codec::encode(frozen, &mut bytes);
-        core::iter::once(bytes.into())
+        core::iter::once(synod_codec::to_vec(frozen).into())
     }
 
     fn restore(&self, chunks: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError> {

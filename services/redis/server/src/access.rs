@@ -70,9 +70,7 @@ impl Access {
         let mut permissions = caller.permissions();
         permissions
             .retain(|permission| permission.service == self.service || permission.service == "*");
-        let mut encoded = Vec::new();
-        synod_codec::encode(&permissions, &mut encoded);
-        Some(encoded)
+        Some(synod_codec::to_vec(&permissions))
     }
 
     /// Whether the client has logged in, or needs no login.

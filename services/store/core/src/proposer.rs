@@ -53,9 +53,7 @@ impl InteractiveDuties<Ring> for RingProposer {
         self.proposed_at.take_if(|at| orders.now().since(*at) >= PROPOSAL_TIMEOUT);
         if next.epoch > current.epoch && self.proposed_at.is_none() {
             self.proposed_at = Some(orders.now());
-            let mut command = Vec::new();
-            synod_codec::encode(&Command::Follow(next), &mut command);
-            orders.propose(command);
+            orders.propose(synod_codec::to_vec(&Command::Follow(next)));
         }
     }
 

@@ -268,9 +268,7 @@ impl StateMachine for Ring {
     }
 
     fn chunks(frozen: &Self) -> impl Iterator<Item = Bytes> {
-        let mut bytes = Vec::new();
-        synod_codec::encode(frozen, &mut bytes);
-        core::iter::once(bytes.into())
+        core::iter::once(synod_codec::to_vec(frozen).into())
     }
 
     fn restore(&self, chunks: impl Iterator<Item = Bytes>) -> Result<Self, RestoreError> {
@@ -294,8 +292,7 @@ mod tests {
     #[test]
     fn released_commands_decode_as_changes() {
         for command in [create("k"), Command::Follow(Ring { epoch: 7, ..Ring::default() })] {
-            let mut bytes = Vec::new();
-            synod_codec::encode(&command, &mut bytes);
+            let bytes = synod_codec::to_vec(&command);
             assert_eq!(synod_codec::decode::<RingChange>(&bytes).unwrap(), command.into());
         }
     }

@@ -150,8 +150,7 @@ async fn many(
         Ok(()) => results.next().expect("each call has a result"),
         Err(denial) => Err(Error::Invalid(denial.to_string())),
     });
-    let mut bytes = Vec::new();
-    synod_codec::encode(&Vec::from_iter(answers), &mut bytes);
+    let bytes = synod_codec::to_vec(&Vec::from_iter(answers));
     let response = charge.respond(bytes.into());
     Ok(([(header::CONTENT_TYPE, TimedAnswer::MEDIA_TYPE)], response).into_response())
 }

@@ -15,7 +15,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_codec::{Malformed, decode, encode};
+use synod_codec::{Malformed, decode, encode, to_vec};
 use synod_consensus::{Epoch, Index, RestoreError, StateMachine};
 use synod_engine::{Instant, Without};
 use synod_replica::{Duties, InteractiveDuties, Orders};
@@ -58,9 +58,7 @@ pub(crate) enum Command {
 
 impl Command {
     pub(crate) fn encoded(&self) -> Bytes {
-        let mut bytes = Vec::new();
-        encode(self, &mut bytes);
-        bytes.into()
+        to_vec(self).into()
     }
 }
 

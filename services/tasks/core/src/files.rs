@@ -16,7 +16,7 @@ use core::str::FromStr;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_codec::{decode, encode};
+use synod_codec::{decode, to_vec};
 
 /// Starts every command and snapshot chunk of the store. It is no valid variable-length integer, so
 /// nothing else in the log or in a snapshot starts with it.
@@ -68,8 +68,7 @@ pub enum FileCommand {
 impl FileCommand {
     /// The log entry for the command. `contents` is empty except for [`Fill`](Self::Fill).
     pub fn encoded(&self, contents: &[u8]) -> Bytes {
-        let mut head = Vec::new();
-        encode(self, &mut head);
+        let head = to_vec(self);
         [PREFIX, &(head.len() as u32).to_le_bytes(), &head, contents].concat().into()
     }
 

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_codec::encode;
+use synod_codec::to_vec;
 
 use crate::{Inbound, StreamId};
 
@@ -122,8 +122,6 @@ pub enum WriterReply {
 
 impl From<WriterReply> for Inbound {
     fn from(reply: WriterReply) -> Self {
-        let mut bytes = Vec::new();
-        encode(&reply, &mut bytes);
-        Self::Data(StreamId::CHANGES, bytes.into())
+        Self::Data(StreamId::CHANGES, to_vec(&reply).into())
     }
 }

@@ -15,7 +15,7 @@ use core::ops::Range;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_codec::{decode, encode, hash};
+use synod_codec::{decode, hash, to_vec};
 use synod_engine::Without;
 
 use crate::chunks::{BLOCK_BYTES, CHUNK_BYTES, Fault, Mutation, Rules, Stamp, Version};
@@ -65,8 +65,7 @@ struct Block {
 
 impl Header {
     fn to_bytes(&self) -> Vec<u8> {
-        let mut body = Vec::new();
-        encode(self, &mut body);
+        let body = to_vec(self);
         [&checksum(&body)[..], &(body.len() as u16).to_le_bytes(), &body].concat()
     }
 

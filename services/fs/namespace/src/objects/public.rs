@@ -6,7 +6,6 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
-use alloc::vec::Vec;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -103,9 +102,7 @@ impl BucketPolicy {
 
     /// The value of the attribute.
     pub fn encode(&self) -> Bytes {
-        let mut bytes = Vec::new();
-        synod_codec::encode(self, &mut bytes);
-        bytes.into()
+        synod_codec::to_vec(self).into()
     }
 }
 

@@ -111,8 +111,7 @@ impl Piece {
     }
 
     pub(super) fn save(&self, sink: &mut dyn Sink) -> Result<(), ErrorMessage> {
-        let mut chunk = Vec::new();
-        synod_codec::encode(self, &mut chunk);
+        let mut chunk = synod_codec::to_vec(self);
 
         // The contents are the piece's last field. As parts of their own, they stay equal when the
         // file gets another name or time.

@@ -129,9 +129,7 @@ impl Views {
         let (state, used_at) =
             open.get_mut(&id).ok_or("the node has restarted, or the backup has stalled")?;
         *used_at = Instant::now();
-        let mut bytes = Vec::new();
-        synod_codec::encode(&state.read(query), &mut bytes);
-        Ok(bytes)
+        Ok(synod_codec::to_vec(&state.read(query)))
     }
 }
 
@@ -179,9 +177,7 @@ impl View {
 
 impl Remote {
     async fn call(&self, call: Call) -> Result<Bytes, synod_net::Error> {
-        let mut body = Vec::new();
-        synod_codec::encode(&(self.id, call), &mut body);
-        let request = Request::post(ROUTE, body);
+        let request = Request::post(ROUTE, synod_codec::to_vec(&(self.id, call)));
 
         // The node may have closed a reused connection.
         let response = match self.http.send(&self.address, &request).await {

@@ -108,8 +108,7 @@ impl Visitor {
         if self.is_node() || is_for_clients && self.is_unrestricted() {
             return Ok(Authorization::Allowed);
         }
-        let mut encoded = Vec::new();
-        synod_codec::encode(request, &mut encoded);
+        let encoded = synod_codec::to_vec(request);
         self.inquire(links, Action::Send(within, encoded)).await
     }
 

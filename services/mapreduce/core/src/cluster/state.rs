@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_codec::{decode, encode};
+use synod_codec::{decode, to_vec};
 use synod_consensus::{Epoch, Index, RestoreError, StateMachine};
 use synod_engine::Without;
 use synod_error::{ErrorMessage, bail, message};
@@ -71,9 +71,7 @@ impl Command {
     /// The command as an entry of the log.
     #[must_use]
     pub fn encoded(&self) -> Bytes {
-        let mut bytes = Vec::new();
-        encode(self, &mut bytes);
-        bytes.into()
+        to_vec(self).into()
     }
 }
 
@@ -383,9 +381,7 @@ impl StateMachine for Jobs {
     }
 
     fn chunks(frozen: &Contents) -> impl Iterator<Item = Bytes> {
-        let mut bytes = Vec::new();
-        encode(frozen, &mut bytes);
-        let mut rest = Bytes::from(bytes);
+        let mut rest = Bytes::from(to_vec(frozen));
         core::iter::from_fn(move || {
             (!rest.is_empty()).then(|| rest.split_to(rest.len().min(CHUNK_BYTES)))
         })

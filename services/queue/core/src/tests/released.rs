@@ -1,9 +1,9 @@
 //! The data of releases up to 0.1.2.
 
 use alloc::string::ToString;
-use alloc::vec::Vec;
 
 use bytes::Bytes;
+use synod_codec::to_vec;
 use synod_consensus::{Epoch, Index, StateMachine};
 use synod_engine::Random;
 use synod_queue::{Command as OldCommand, Queue as OldQueue};
@@ -18,12 +18,6 @@ const ENTRY: &[u8] = b"\x00\x00\x00\x01a";
 
 fn snapshot<S: StateMachine>(state: &S) -> Bytes {
     S::chunks(&state.freeze()).flatten().collect()
-}
-
-fn encoded(value: &impl serde::Serialize) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    synod_codec::encode(value, &mut bytes);
-    bytes
 }
 
 #[test]
@@ -67,7 +61,7 @@ fn an_old_log_gives_the_same_responses_also_after_a_snapshot() {
         for index in 1..500 {
             let command = draw(&mut random, index, newest_attempt).encode();
             let response = new.apply(Index(index), &command);
-            assert_eq!(encoded(&response), encoded(&old.apply(Index(index), &command)), "{seed}");
+            assert_eq!(to_vec(&response), to_vec(&old.apply(Index(index), &command)), "{seed}");
             if let Response::Offered(offer) = response {
                 newest_attempt = offer.attempt;
             }

@@ -58,11 +58,7 @@ impl Delta {
 impl Encoder {
     /// The delta of the next list. A list that differs much from the base becomes the new base.
     pub(super) fn encode<T: Serialize>(&mut self, items: &[T]) -> Delta {
-        let encode = |item| {
-            let mut bytes = Vec::new();
-            synod_codec::encode(item, &mut bytes);
-            Bytes::from(bytes)
-        };
+        let encode = |item| Bytes::from(synod_codec::to_vec(item));
         let items: Vec<_> = items.iter().map(encode).collect();
         if let Some(patches) = self.base.small_patches(&items) {
             self.patches.clone_from(&patches);

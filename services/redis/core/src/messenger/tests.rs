@@ -3,7 +3,7 @@
 use core::mem;
 use core::time::Duration;
 
-use serde::Serialize;
+use synod_codec::to_vec;
 use synod_election::failover::hosted::{CopyReport, Layout, Placement, Report, Role};
 use synod_engine::Random;
 
@@ -131,18 +131,12 @@ impl Hosts {
     }
 }
 
-fn encoded(message: &impl Serialize) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    synod_codec::encode(message, &mut bytes);
-    bytes
-}
-
 /// The messages and the bytes that an idle host sends to each peer in a second.
 fn idle_traffic_per_peer(count: u64) -> (usize, usize) {
     let mut hosts = Hosts::settled(count);
     hosts.run(5);
     hosts.assert_leases();
-    let bytes: usize = hosts.sent.iter().map(|signal| encoded(signal).len()).sum();
+    let bytes: usize = hosts.sent.iter().map(|signal| to_vec(signal).len()).sum();
     let peers = count as usize - 1;
     (hosts.sent.len().div_ceil(peers), bytes.div_ceil(peers))
 }

@@ -13,7 +13,7 @@ use std::io;
 use std::net::SocketAddr;
 
 use ring::hmac::{self, HMAC_SHA256};
-use synod_codec::encode;
+use synod_codec::to_vec;
 use synod_io::random;
 use synod_tasks_core::routes::{Key, PortBinding, Target};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -27,8 +27,7 @@ type Answer = [u8; 48];
 const SALT_BYTES: usize = 16;
 
 fn derive(secret: &str, claim: &PortBinding) -> [u8; 32] {
-    let mut bytes = Vec::new();
-    encode(claim, &mut bytes);
+    let bytes = to_vec(claim);
     let tag = hmac::sign(&hmac::Key::new(HMAC_SHA256, secret.as_bytes()), &bytes);
     tag.as_ref().try_into().expect("SHA-256 has 32 bytes")
 }

@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use synod_codec::encode;
+use synod_codec::{encode, to_vec};
 
 use super::proposals::PROPOSAL_BYTES;
 use crate::routes::REST_MS;
@@ -25,8 +25,7 @@ pub(super) fn rejection(
     Registration { id, cluster: joined, info, .. }: &Registration,
 ) -> Option<ToAgent> {
     let refused = |why: String| Some(ToAgent::Refused(why.into()));
-    let mut bytes = Vec::new();
-    encode(info, &mut bytes);
+    let bytes = to_vec(info);
     if check_name("", id).is_err() || bytes.len() > MAX_INFO_BYTES {
         return refused("the agent's id, resources or attributes are too long".into());
     }

@@ -38,8 +38,7 @@ fn restored_apps_remember_their_counts_also_in_a_further_backup() {
 
     // The backup is of the first release, whose snapshot has none of the later parts.
     let (_, epoch, mark, registry) = state.freeze();
-    let mut backup = Vec::new();
-    synod_codec::encode(&(epoch, mark, registry), &mut backup);
+    let backup = synod_codec::to_vec(&(epoch, mark, registry));
     state = state.restore([backup.into()].into_iter()).unwrap();
     for _ in 0..2 {
         state.resume_beyond(0);

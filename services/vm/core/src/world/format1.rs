@@ -15,7 +15,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use serde::Deserialize;
-use synod_codec::encode;
+use synod_codec::to_vec;
 
 use super::streams::Tail;
 use super::{Attempt, Descriptor, Function, Setup, Stream, World};
@@ -119,9 +119,7 @@ impl World {
     }
 
     pub(super) fn encode_format_1_changes(&self) -> Bytes {
-        let mut bytes = Vec::new();
-        encode(&self.disk.format_1_changes(), &mut bytes);
-        bytes.into()
+        to_vec(&self.disk.format_1_changes()).into()
     }
 
     /// Sends as much of the changes as the window allows. Succeeds when all are sent.

@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use core::mem;
 
 use serde::{Deserialize, Serialize};
-use synod_codec::{decode, encode};
+use synod_codec::{decode, to_vec};
 
 use super::World;
 use super::streams::Tail;
@@ -30,9 +30,7 @@ pub struct Rewind {
 
 impl From<&Rewind> for Inbound {
     fn from(rewind: &Rewind) -> Self {
-        let mut bytes = Vec::new();
-        encode(rewind, &mut bytes);
-        Self::Data(REWIND, bytes.into())
+        Self::Data(REWIND, to_vec(rewind).into())
     }
 }
 

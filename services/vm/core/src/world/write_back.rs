@@ -13,7 +13,7 @@ use core::mem;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_codec::{decode, encode};
+use synod_codec::{decode, encode, to_vec};
 
 use super::World;
 use crate::{Inbound, Need, Outbound, Piece, StreamId, WINDOW_BYTES, WriterReply};
@@ -112,9 +112,7 @@ impl World {
             return Ok(());
         }
         while let Some(piece) = self.next_piece() {
-            let mut bytes = Vec::new();
-            encode(&piece, &mut bytes);
-            self.emit(Outbound::Data(StreamId::CHANGES, bytes.into()));
+            self.emit(Outbound::Data(StreamId::CHANGES, to_vec(&piece).into()));
         }
         Err(Need::Input { until_ns })
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_codec::{decode, encode};
+use synod_codec::{decode, to_vec};
 use synod_engine::{NodeId, Random};
 use synod_vm_core::{
     Buffer, Change, Dialect, Errno, Folder, Function, Inbound, Item, Order, Outbound, Piece,
@@ -239,9 +239,7 @@ fn a_silent_writer_delays_one_sync_and_the_next_writer_gets_whole_files() {
         machine.write(&format!("file-{index}"), 0);
         machine.sync();
         machine.on_path(Function::PathUnlinkFile, &format!("file-{index}"));
-        let mut snapshot = Vec::new();
-        encode(&machine.world, &mut snapshot);
-        sizes.push(snapshot.len());
+        sizes.push(to_vec(&machine.world).len());
     }
     assert!(sizes[199] < sizes[10] + 100, "the state grows: {sizes:?}");
     assert_eq!((machine.now_ns, machine.log_syncs), (5_000_000_000, 200));

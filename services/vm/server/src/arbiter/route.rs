@@ -49,8 +49,7 @@ fn load<T: DeserializeOwned + Default>(path: &Path) -> T {
 }
 
 fn store(path: &Path, value: &impl Serialize) -> io::Result<()> {
-    let mut bytes = Vec::new();
-    synod_codec::encode(value, &mut bytes);
+    let bytes = synod_codec::to_vec(value);
     let mut file = Replacement::create_unique(path, PRIVATE_MODE)?;
     file.write_all(&bytes)?;
     file.commit().map(drop)

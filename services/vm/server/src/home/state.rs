@@ -50,9 +50,7 @@ impl Home {
     }
 
     pub(crate) fn write_outcome(&self, outcome: &Outcome) -> Result<()> {
-        let mut bytes = Vec::new();
-        synod_codec::encode(outcome, &mut bytes);
-        self.write("outcome", &bytes)
+        self.write("outcome", &synod_codec::to_vec(outcome))
     }
 
     /// Records the end of a guest whose logs stay. See [`Closure::Kept`].

@@ -75,8 +75,6 @@ impl Settings {
     }
 
     fn write_file(&self, home: &Home, name: &str) -> Result<()> {
-        let mut bytes = Vec::new();
-        synod_codec::encode(self, &mut bytes);
-        home.write(name, &bytes)
+        home.write(name, &synod_codec::to_vec(self))
     }
 }

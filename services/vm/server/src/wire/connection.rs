@@ -310,8 +310,7 @@ mod tests {
         };
         let (mut caller, mut member) =
             tokio::select! { ends = exchanged => ends, never = forwarded => never };
-        let mut encoded_key = Vec::new();
-        synod_codec::encode(&KEY, &mut encoded_key);
+        let encoded_key = synod_codec::to_vec(&KEY);
         for secret in [VALUE.as_bytes(), &encoded_key, &KEY.to_le_bytes(), &KEY.to_be_bytes()] {
             assert!(!seen.windows(secret.len()).any(|bytes| bytes == secret));
         }
