@@ -4,19 +4,9 @@ use std::collections::BTreeMap;
 
 use crate::faulty::{Crash, FaultyDisk};
 use synod_engine::{GroupId, Random};
-use synod_wal::{Batch, Entry, Kind, Log, OpenError, Options, Preparation, SyncError};
+use synod_wal::{Batch, Entry, Kind, Log, OpenError, Preparation, SyncError};
 
-fn options() -> Options {
-    Options {
-        segment_bytes: 16 << 10,
-        max_record_bytes: 3000,
-        max_batch_bytes: 8 << 10,
-        copy_above_bytes: 80 << 10,
-        max_log_bytes: 512 << 10,
-        max_spare_segments: 1,
-        reserve_bytes: 0,
-    }
-}
+use crate::damage::options;
 
 /// The live records of each group, as a log that loses nothing holds them.
 #[derive(Clone, Default, PartialEq, Debug)]

@@ -4,22 +4,12 @@
 
 use crate::faulty::FaultyDisk;
 use synod_engine::GroupId;
-use synod_wal::{Kind, Log, Options, Preparation};
+use synod_wal::{Kind, Log, Preparation};
+
+use crate::damage::options;
 
 const A: GroupId = GroupId(1);
 const B: GroupId = GroupId(2);
-
-fn options() -> Options {
-    Options {
-        segment_bytes: 16 << 10,
-        max_record_bytes: 3000,
-        max_batch_bytes: 8 << 10,
-        copy_above_bytes: 80 << 10,
-        max_log_bytes: 512 << 10,
-        max_spare_segments: 1,
-        reserve_bytes: 0,
-    }
-}
 
 fn open(disk: &FaultyDisk) -> Log {
     Log::open_on(disk.shared(), options(), Preparation::Inline).unwrap().0

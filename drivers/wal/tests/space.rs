@@ -1,27 +1,9 @@
 //! Tests of the log's disk usage, and of its behaviour on a full disk.
 
 use crate::faulty::{Crash, FaultyDisk};
-use synod_engine::GroupId;
-use synod_wal::{Kind, Log, OpenError, Options, Preparation, Recovered, SyncError};
+use synod_wal::{Kind, Log, OpenError, Options, Preparation, SyncError};
 
-const GROUP: GroupId = GroupId(1);
-const SEGMENT_BYTES: u64 = 16 << 10;
-
-fn options() -> Options {
-    Options {
-        segment_bytes: SEGMENT_BYTES,
-        max_record_bytes: 3000,
-        max_batch_bytes: 8 << 10,
-        copy_above_bytes: 80 << 10,
-        max_log_bytes: 512 << 10,
-        max_spare_segments: 1,
-        reserve_bytes: 0,
-    }
-}
-
-fn open(disk: &FaultyDisk) -> Result<(Log, Recovered), OpenError> {
-    Log::open_on(disk.shared(), options(), Preparation::Inline)
-}
+use crate::damage::{GROUP, SEGMENT_BYTES, open, options};
 
 #[test]
 fn a_full_disk_is_known_a_segment_ahead_and_loses_nothing() {

@@ -7,20 +7,9 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use synod_engine::GroupId;
-use synod_wal::{Kind, Log, OpenError, Options, Survey};
+use synod_wal::{Kind, Log, OpenError, Survey};
 
-/// Small segments, so that they are read quickly.
-fn options() -> Options {
-    Options {
-        segment_bytes: 16 << 10,
-        max_record_bytes: 3000,
-        max_batch_bytes: 8 << 10,
-        copy_above_bytes: 80 << 10,
-        max_log_bytes: 512 << 10,
-        max_spare_segments: 1,
-        reserve_bytes: 0,
-    }
-}
+use crate::damage::options;
 
 /// Writes a log of `batches` batches, each synced, and surveys it.
 fn written(dir: &Path, batches: usize) -> Survey {

@@ -7,7 +7,7 @@
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! // Three nodes with Raft beneath them. The same directory starts them again with their data.
 //! let options = LocalOptions { port: Some(0), ..LocalOptions::default() };
-//! let mut cluster = Local::start("target/cluster".as_ref(), &options, Program::from("synod"))?;
+//! let mut cluster = Local::start("target/cluster".as_ref(), &options, &[], Program::from("synod"))?;
 //! let leader = cluster.ready().await;
 //! println!("node {leader} leads, clients go to {}", cluster.described.nodes[0].client);
 //! cluster.nodes.stop().await;

@@ -45,16 +45,10 @@ pub struct Local {
 }
 
 impl Local {
-    /// Starts the nodes of the cluster in `dir`, or creates one from `options`. Needs a Tokio
-    /// runtime.
-    /// Errors: as [`layout::prepare`] and [`Processes::start`].
-    pub fn start(dir: &Path, options: &LocalOptions, program: Program) -> Result<Self> {
-        Self::start_with(dir, options, &[], program)
-    }
-
-    /// As [`start`](Self::start), with settings for the cluster's services.
-    /// Errors: as [`start`](Self::start).
-    pub fn start_with(
+    /// Starts the nodes of the cluster in `dir`, or creates one from `options`. `settings` are for
+    /// the cluster's services. Needs a Tokio runtime.
+    /// Errors: as [`layout::prepare_with`] and [`Processes::start`].
+    pub fn start(
         dir: &Path,
         options: &LocalOptions,
         settings: &[Setting],

@@ -176,7 +176,7 @@ async fn serve(args: &UpArgs, log_format: LogFormat) -> Result<Exit> {
     make_nonblocking()?;
     let mut stop = Stop::listen()?;
     let mut cluster =
-        Local::start_with(&args.dir, &args.options(), &args.settings, program(log_format)?)?;
+        Local::start(&args.dir, &args.options(), &args.settings, program(log_format)?)?;
     let _discovery = DiscoveryFile::create(&args.dir.join(CLUSTER_FILE));
     if args.json {
         print_event(&output::started(&cluster.described, &cluster.nodes.pids(), &args.dir));

@@ -19,8 +19,7 @@ pub(crate) struct Up {
 impl Up {
     pub(crate) fn start(words: &str) -> Self {
         let mut up = Self { dir: tempfile::tempdir().unwrap(), printed: String::new() };
-        let ran = run(&mut up.command(&format!("up --detach --port 0 {words}")));
-        assert_eq!(ran.code, Some(0), "{ran:?}");
+        let ran = run(&mut up.command(&format!("up --detach --port 0 {words}"))).expect_code(0);
         up.printed = ran.out;
         up
     }

@@ -26,7 +26,7 @@ use synod_engines::EngineName;
 use synod_kv_core::message::{Command, Rejected, Response};
 use synod_kv_core::wire::{Outcome, write_command};
 
-use crate::cluster::{Cluster, Ran, run, until};
+use crate::cluster::{Cluster, Ran, run, until, words};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -71,10 +71,6 @@ fn json_output(ran: &Ran) -> Value {
 
 fn revision(backup: &Value) -> u64 {
     backup["services"][0]["facts"]["revision"].as_u64().unwrap()
-}
-
-fn words(command: &str) -> Vec<&str> {
-    command.split(' ').collect()
 }
 
 async fn connect(addresses: &[String], cluster: Option<u64>) -> KvClient {
@@ -163,7 +159,7 @@ async fn a_backup_under_load_while_the_leader_dies_is_restored_on_any_nodes_and_
         assert!((acknowledged..writes.newest()).contains(&revision), "{acknowledged}, {revision}");
         let program = Program::from(env!("CARGO_BIN_EXE_synod"));
         let mut new =
-            Local::start(&cluster.path(engine), &LocalOptions::default(), program).unwrap();
+            Local::start(&cluster.path(engine), &LocalOptions::default(), &[], program).unwrap();
         let described = new.described.clone();
         assert_eq!((described.nodes.len(), described.engine.name()), (nodes, engine));
         assert_ne!(described.cluster, 0xc1);

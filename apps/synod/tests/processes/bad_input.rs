@@ -60,7 +60,7 @@ async fn of_two_nodes_with_one_address_that_are_started_together_one_changes_not
     })
     .await;
     assert_eq!(cluster.ended(ended).await, Some(7));
-    let output = std::fs::read_to_string(cluster.path(&format!("node{ended}.log"))).unwrap();
+    let output = cluster.log(ended);
     assert!(
         output.contains(&cluster.clients[0]) && output.contains("nothing was changed"),
         "{output}"

@@ -275,8 +275,7 @@ async fn piped_lines_reach_the_running_processes() {
     talk.ends(2).await;
     talk.write("lines", "notice\n");
     let lines = File::open(talk.dir.path().join("lines")).unwrap();
-    let ran = run(talk.command(2, GOOD, "config.toml").stdin(lines));
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    run(talk.command(2, GOOD, "config.toml").stdin(lines)).expect_code(0);
     talk.shows(0, "2 notice").await;
     talk.shows(1, "2 notice").await;
 }

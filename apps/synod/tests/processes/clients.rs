@@ -131,13 +131,11 @@ async fn a_value_from_standard_input_is_bounded_and_never_missing() {
     for arguments in ["kv put k -", "kv append k -", "kv txn"] {
         let mut shell = Command::new("sh");
         shell.env("SYNOD_CLUSTER", cluster.path("cluster.toml"));
-        let closed = run(shell.args(["-c", &format!("{synod} {arguments} <&-")]));
-        assert_eq!(closed.code, Some(2), "{closed:?}");
+        let closed = run(shell.args(["-c", &format!("{synod} {arguments} <&-")])).expect_code(2);
         assert!(closed.err.contains("standard input is closed"), "{closed:?}");
     }
     assert_eq!(cluster.synod_with_long_timeout(&["kv", "get", "k"]).out, "v\n");
-    let endless = cluster.synod(&["kv", "get", "k", "--cluster", "/dev/zero"]);
-    assert_eq!(endless.code, Some(2), "{endless:?}");
+    let endless = cluster.synod(&["kv", "get", "k", "--cluster", "/dev/zero"]).expect_code(2);
     assert!(endless.err.contains("more than 16777216 bytes"), "{endless:?}");
 }
 

@@ -171,6 +171,11 @@ impl Cluster {
         self.testbed.file(node as u64)
     }
 
+    /// The text that a node has logged so far.
+    pub(crate) fn log(&self, node: usize) -> String {
+        std::fs::read_to_string(self.testbed.log(node as u64)).unwrap()
+    }
+
     pub(crate) fn run_all(&mut self) {
         (1..=self.clients.len()).for_each(|node| self.run(node));
     }
@@ -412,6 +417,10 @@ pub(crate) fn synod_of(program: &Path, dir: &Path) -> Command {
     command
 }
 
+pub(crate) fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
 /// Runs a command to its end.
 pub(crate) fn run(command: &mut Command) -> Ran {
     Ran::of(command.output().unwrap())
@@ -422,6 +431,19 @@ impl Ran {
         let text = |bytes| String::from_utf8(bytes).unwrap();
         Self { code: status.code(), out: text(stdout), err: text(stderr) }
     }
+
+    #[track_caller]
+    pub(crate) fn expect_code(self, code: i32) -> Self {
+        assert_eq!(self.code, Some(code), "{self:?}");
+        self
+    }
+}
+
+/// Checks a command's exit code, and that each of `texts` is in its output or its errors.
+#[track_caller]
+pub(crate) fn expect(ran: &Ran, code: i32, texts: &[&str]) {
+    let has_all = texts.iter().all(|text| ran.out.contains(text) || ran.err.contains(text));
+    assert!(ran.code == Some(code) && has_all, "{ran:?}");
 }
 
 /// Waits until `look` finds something; fails the test if it never does.

@@ -169,8 +169,7 @@ async fn a_benchmark_leaves_the_queues_as_they_were() {
     let before = listed();
 
     let quick = ["bench", "queue", "--json", "--seconds", "3", "--warm-up-seconds", "0.1"];
-    let ran = cluster.synod(&quick);
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    let ran = cluster.synod(&quick).expect_code(0);
     let report: serde_json::Value = serde_json::from_str(&ran.out).unwrap();
     for kind in ["push", "take", "done"] {
         let of = |name: &str| report[kind][name].as_f64().unwrap();
@@ -227,8 +226,7 @@ async fn an_interrupted_search_prints_partial_results() {
     let printed = long("swarm bully --minutes 2 --json").await;
     let report: serde_json::Value = serde_json::from_str(&printed.out).unwrap();
     assert!(report["runs"].is_u64() && report["seconds"].as_f64().unwrap() < 60.0, "{printed:?}");
-    let printed = long("explore raft --timeouts 9 --crashes 9 --json").await;
-    assert_eq!(printed.code, Some(14), "{printed:?}");
+    let printed = long("explore raft --timeouts 9 --crashes 9 --json").await.expect_code(14);
     assert!(printed.out.contains("\"complete\":false"), "{printed:?}");
 }
 
@@ -366,29 +364,23 @@ async fn a_history_is_judged_and_its_violation_drawn() {
     std::fs::write(path("jepsen"), jepsen).unwrap();
     let check = |arguments: &[&str]| run(synod(dir.path()).arg("check").args(arguments));
 
-    let sound = check(&["sound"]);
-    assert_eq!(sound.code, Some(0), "{sound:?}");
+    let sound = check(&["sound"]).expect_code(0);
     assert_eq!(sound.out, "operations 2, clients 2, keys 1: linearizable\n");
-    let stale = check(&["stale", "--svg", "stale.svg"]);
-    assert_eq!(stale.code, Some(9), "{stale:?}");
+    let stale = check(&["stale", "--svg", "stale.svg"]).expect_code(9);
     assert!(stale.out.contains("One of these would have to be next"), "{stale:?}");
     assert!(std::fs::read_to_string(path("stale.svg")).unwrap().contains("None of the red ones"));
-    let jepsen = check(&["jepsen", "--json"]);
-    assert_eq!(jepsen.code, Some(9), "{jepsen:?}");
+    let jepsen = check(&["jepsen", "--json"]).expect_code(9);
     assert!(jepsen.out.contains("\"verdict\":\"illegal\""), "{jepsen:?}");
     let read = "{\"lines\":[3,4],\"operation\":\":read 2\",\"process\":\"1\"}";
     assert!(jepsen.out.contains(read), "{jepsen:?}");
     let input = std::fs::File::open(path("stale")).unwrap();
-    let piped = run(synod(dir.path()).args(["check", "-", "--json"]).stdin(input));
-    assert_eq!(piped.code, Some(9), "{piped:?}");
+    let piped = run(synod(dir.path()).args(["check", "-", "--json"]).stdin(input)).expect_code(9);
     assert!(piped.out.contains("\"key\":\"a\""), "{piped:?}");
-    let broken = check(&["broken"]);
-    assert_eq!(broken.code, Some(2), "{broken:?}");
+    let broken = check(&["broken"]).expect_code(2);
     assert!(broken.err.contains("line 3 of the history"), "{broken:?}");
     assert_eq!(check(&["nowhere"]).code, Some(2));
     assert_eq!(check(&["stale", "--model", "register", "--json"]).code, Some(9));
-    let other = check(&["sound", "--model", "queue"]);
-    assert_eq!(other.code, Some(2), "{other:?}");
+    let other = check(&["sound", "--model", "queue"]).expect_code(2);
     assert!(
         other.err.contains("line 2 of the history") && other.err.contains("--model"),
         "{other:?}"

@@ -86,10 +86,6 @@ async fn until_it_votes_again(cluster: &Cluster, node: usize) {
     .await;
 }
 
-fn log(cluster: &Cluster, node: usize) -> String {
-    fs::read_to_string(cluster.path(&format!("node{node}.log"))).unwrap()
-}
-
 async fn lead(site: &Site, node: usize) {
     eventually(async || {
         site.attempt(&format!("members lead {node}")).await;
@@ -185,7 +181,7 @@ async fn doctor_finds_a_changed_value_in_each_service_of_a_follower_and_of_a_lea
     // Each replica was replaced once, and the replaced ones agree with the third.
     site.attempt("doctor").await;
     let differences =
-        [1, 2, 3].map(|node| log(&site.cluster, node).matches("the replica differs from").count());
+        [1, 2, 3].map(|node| site.cluster.log(node).matches("the replica differs from").count());
     assert_eq!(differences, [services.len() - 1, services.len(), 0]);
 }
 
@@ -193,8 +189,7 @@ async fn doctor_finds_a_changed_value_in_each_service_of_a_follower_and_of_a_lea
 #[ignore = "ci: starts real processes"]
 async fn a_changed_role_is_replaced_on_a_follower_and_on_a_leader() {
     let dir = tempfile::tempdir().unwrap();
-    let up = run(synod(dir.path()).args("up --secure --detach --port 0 --dir .".split(' ')));
-    assert_eq!(up.code, Some(0), "{up:?}");
+    run(synod(dir.path()).args("up --secure --detach --port 0 --dir .".split(' '))).expect_code(0);
     let site = Site::new(Cluster::adopt(dir));
     site.synod("roles grant mark-auth-a read kv").await;
 
@@ -250,7 +245,7 @@ async fn an_idle_leader_is_replaced_unasked_and_its_watchers_must_read_again() {
         assert!(matches!(ended, Err(WatchError::Compacted { .. })), "{engine}: {ended:?}");
         assert!(watch.next().await.unwrap().compact_revision > 0, "{engine}");
 
-        let is_replaced = || log(&cluster, leader).contains("the replica is replaced");
+        let is_replaced = || cluster.log(leader).contains("the replica is replaced");
         until("the replica is replaced", async || is_replaced().then_some(())).await;
         assert_eq!(counter_of(&cluster, leader, "synod_replicas_replaced_total"), Some(1));
         assert_eq!(value(&cluster, leader).await, "Mark-kv-a");

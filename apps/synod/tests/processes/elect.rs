@@ -423,8 +423,7 @@ fn what_cannot_work_is_refused_before_anybody_votes() {
     let dir = tempfile::tempdir().unwrap();
     let refused = |arguments: &[&str]| {
         let peers = ["elect", "--peers", "1=127.0.0.1:1,2=127.0.0.1:2"];
-        let ran = run(synod(dir.path()).args(peers).args(arguments));
-        assert_eq!(ran.code, Some(2), "{ran:?}");
+        let ran = run(synod(dir.path()).args(peers).args(arguments)).expect_code(2);
         ran.err
     };
     assert!(refused(&["--id", "3"]).contains("does not name node 3"));

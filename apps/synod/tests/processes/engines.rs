@@ -90,6 +90,5 @@ async fn a_directory_and_a_peer_of_another_engine_are_refused() {
     assert_ne!(report.log.role, Role::Leader, "it is alone");
     cluster.signal(3, Signal::TERM);
     assert_eq!(cluster.ended(3).await, Some(0));
-    let put = cluster.synod_with_long_timeout(&["kv", "put", "k", "v"]);
-    assert_eq!(put.code, Some(0), "{put:?}");
+    cluster.synod_with_long_timeout(&["kv", "put", "k", "v"]).expect_code(0);
 }

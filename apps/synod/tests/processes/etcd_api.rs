@@ -286,6 +286,6 @@ async fn a_deletion_larger_than_the_history_cancels_no_watch_and_is_logged() {
     let response = watch.next().await.unwrap();
     assert!(!response.canceled && response.events.len() == 1, "{response:?}");
 
-    let log = || std::fs::read_to_string(cluster.path("node1.log")).unwrap();
+    let log = || cluster.log(1);
     until("a warning", async || log().contains("has reached its size limit").then_some(())).await;
 }

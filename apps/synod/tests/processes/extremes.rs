@@ -85,7 +85,7 @@ async fn no_request_makes_a_node_panic() {
         }
     });
 
-    let log = fs::read_to_string(cluster.path("node1.log")).unwrap();
+    let log = cluster.log(1);
     let panics = Vec::from_iter(log.lines().filter(|line| line.contains("panicked")));
     assert!(panics.is_empty() && !cluster.has_ended(1), "{panics:#?}");
 }

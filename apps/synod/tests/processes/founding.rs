@@ -18,7 +18,7 @@ fn found(cluster: &Cluster, node: usize) -> Ran {
 }
 
 async fn logs(cluster: &Cluster, node: usize, words: &str) {
-    let log = || fs::read_to_string(cluster.path(&format!("node{node}.log"))).unwrap();
+    let log = || cluster.log(node);
     until(words, async || log().contains(words).then_some(())).await;
 }
 
@@ -119,8 +119,7 @@ async fn a_waiting_node_is_added_by_the_commands_that_it_prints() {
     assert_eq!(cluster.synod(&["repair", "--force", "node2"]).code, Some(0));
     fs::write(cluster.config(2), file).unwrap();
     start(&mut cluster, 2).await;
-    let added = cluster.synod_with_long_timeout(&["members", "add", &cluster.clients[1]]);
-    assert_eq!(added.code, Some(0), "{added:?}");
+    cluster.synod_with_long_timeout(&["members", "add", &cluster.clients[1]]).expect_code(0);
 }
 
 #[test]

@@ -246,6 +246,5 @@ fn another_machine_cannot_write_into_an_inbox() {
         return synod_skip::skipped("a second machine needs namespaces and `ip`");
     }
     let dir = tempfile::tempdir().unwrap();
-    let ran = run(&mut isolated(dir.path(), TRANSFERS));
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    run(&mut isolated(dir.path(), TRANSFERS)).expect_code(0);
 }

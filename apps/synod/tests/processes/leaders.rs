@@ -22,8 +22,7 @@ pub(crate) async fn every_service_moves_on_request_and_before_a_stop(engine: Eng
     })
     .await;
     for node in [2, 1] {
-        let ran = cluster.synod_with_long_timeout(&["members", "lead", &node.to_string()]);
-        assert_eq!(ran.code, Some(0), "{ran:?}");
+        cluster.synod_with_long_timeout(&["members", "lead", &node.to_string()]).expect_code(0);
         until("the node leads all", async || {
             (leaders(&cluster, node) == [Some(node as u64); 3]).then_some(())
         })
@@ -32,7 +31,7 @@ pub(crate) async fn every_service_moves_on_request_and_before_a_stop(engine: Eng
 
     cluster.signal(1, Signal::TERM);
     assert_eq!(cluster.ended(1).await, Some(0));
-    let log = std::fs::read_to_string(cluster.path("node1.log")).unwrap();
+    let log = cluster.log(1);
     let last_lines = log.split_once("stopping").unwrap().1;
     assert!(last_lines.matches("leadership").count() >= 3, "{last_lines}");
 }

@@ -119,11 +119,9 @@ pub(crate) async fn a_completed_change_may_be_repeated_and_an_invalid_one_is_ref
         members(&cluster, &["remove", "2"]).await;
     }
     assert_eq!(voters(&cluster).await, [1, 3, 4]);
-    let nobody = cluster.synod_with_long_timeout(&["members", "promote", "9"]);
-    assert_eq!(nobody.code, Some(3), "{nobody:?}");
+    let nobody = cluster.synod_with_long_timeout(&["members", "promote", "9"]).expect_code(3);
     assert!(nobody.err.contains("n9 is no member"), "{nobody:?}");
-    let nowhere = cluster.synod(&["members", "add", "127.0.0.1:1"]);
-    assert_eq!(nowhere.code, Some(5), "{nowhere:?}");
+    cluster.synod(&["members", "add", "127.0.0.1:1"]).expect_code(5);
 }
 
 /// Two nodes hold the log, a third only votes, and a fourth is hidden. Without the arbiter, no

@@ -253,8 +253,7 @@ async fn a_cluster_above_its_quota_opens_and_keeps_leases_members_and_other_serv
 
     cluster.join_with(&format!("{services}\n{SMALL_QUOTA}"));
     crate::members::up(&cluster, 2).await;
-    let added = cluster.synod_with_long_timeout(&["members", "add", &cluster.clients[1]]);
-    assert_eq!(added.code, Some(0), "{added:?}");
+    cluster.synod_with_long_timeout(&["members", "add", &cluster.clients[1]]).expect_code(0);
     kv.delete_prefix("", |_| {}).await.unwrap();
     kv.put("k", "v").await.unwrap();
 }

@@ -281,8 +281,7 @@ impl Scenario {
 
         let dir = tempfile::tempdir().unwrap();
         let restore = format!("restore {} --dir {} --port 0", file.display(), dir.path().display());
-        let restored = self.site.attempt(&restore).await;
-        assert_eq!(restored.code, Some(0), "{restored:?}");
+        self.site.attempt(&restore).await.expect_code(0);
         self.site = Site::new(Cluster::adopt(dir));
         self.protected.clear();
         self.site.cluster.run_all();

@@ -205,15 +205,14 @@ async fn an_entry_that_panics_stops_only_its_service_at_every_start() {
         client.write_all(b"GET a\r\n").unwrap();
         let reply = std::io::read_to_string(client).unwrap();
         assert!(reply.starts_with("-LOADING"), "{reply}");
-        let put = cluster.synod_with_long_timeout(&["kv", "put", "key", "value"]);
-        assert_eq!(put.code, Some(0), "{put:?}");
+        cluster.synod_with_long_timeout(&["kv", "put", "key", "value"]).expect_code(0);
 
         cluster.signal(1, Signal::TERM);
         assert_eq!(cluster.ended(1).await, Some(0));
     }
 
     // This line would fail the test.
-    assert!(fs::read_to_string(cluster.path("node1.log")).unwrap().contains("panicked"));
+    assert!(cluster.log(1).contains("panicked"));
     fs::remove_file(cluster.path("node1.log")).unwrap();
 }
 

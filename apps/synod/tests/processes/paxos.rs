@@ -198,8 +198,7 @@ async fn a_node_stops_gracefully_and_refuses_another_groups_directory() {
         command.args(["paxos", "node", "--peers", &nodes.peers, "--dir", "node3"]);
         run(command.args(arguments))
     };
-    let other = again(&["--id", "3", "--learning", "few"]);
-    assert_eq!(other.code, Some(6), "{other:?}");
+    let other = again(&["--id", "3", "--learning", "few"]).expect_code(6);
     assert!(other.err.contains("nothing was changed"), "{other:?}");
     assert_eq!(again(&["--id", "2"]).code, Some(7), "its port is in use");
     assert_eq!(again(&["--id", "4"]).code, Some(2));

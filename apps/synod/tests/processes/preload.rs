@@ -76,8 +76,7 @@ impl ShiftedClock {
 pub(crate) fn compile(dir: &Path, source: &str) -> PathBuf {
     fs::write(dir.join("preload.c"), source).unwrap();
     let arguments = ["-shared", "-fPIC", "-o", "preload.so", "preload.c"];
-    let built = run(Command::new("cc").current_dir(dir).args(arguments));
-    assert_eq!(built.code, Some(0), "{built:?}");
+    run(Command::new("cc").current_dir(dir).args(arguments)).expect_code(0);
     dir.join("preload.so")
 }
 

@@ -260,8 +260,7 @@ async fn the_login_of_etcd_keeps_a_stranger_from_adding_a_member() {
     let add = "members add 10.9.0.2:7101 --cluster 10.9.0.1:7101 --timeout-ms 30000";
     let ran = machines.synod(2, add);
     assert!(ran.code != Some(0) && ran.err.contains("permission denied"), "{ran:?}");
-    let ran = machines.synod(1, add);
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    machines.synod(1, add).expect_code(0);
 }
 
 /// Starts a member with etcd's flags, whose `--initial-cluster` has the machines `all`.
@@ -311,8 +310,7 @@ async fn under_etcds_flags_clients_call_from_anywhere_and_only_members_use_the_p
             .contains("protects the keys")
     };
     until("another machine loses the keys", async || is_closed().then_some(())).await;
-    let ran = machines.synod(1, "backup saved --node 1 --cluster 10.9.0.1:2380");
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    machines.synod(1, "backup saved --node 1 --cluster 10.9.0.1:2380").expect_code(0);
 }
 
 #[tokio::test]
@@ -384,8 +382,7 @@ async fn members_that_are_listed_by_a_second_address_call_from_it() {
     until("the members take a write", async || (put().code == Some(0)).then_some(())).await;
 
     // The owner's own command calls from the machine's first address.
-    let backup = machines.synod(1, "backup saved --node 1 --cluster 10.9.0.11:7101");
-    assert_eq!(backup.code, Some(0), "{backup:?}");
+    machines.synod(1, "backup saved --node 1 --cluster 10.9.0.11:7101").expect_code(0);
 }
 
 #[tokio::test]

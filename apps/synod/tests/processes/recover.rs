@@ -25,8 +25,7 @@ async fn a_survivor_becomes_the_cluster_and_the_old_members_are_fenced_off() {
     let refused = recover(&[]);
     assert!(refused.code == Some(2) && refused.err.contains("Nothing was changed"), "{refused:?}");
 
-    let recovered = recover(&["--accept-data-loss", "--json"]);
-    assert_eq!(recovered.code, Some(0), "{recovered:?}");
+    let recovered = recover(&["--accept-data-loss", "--json"]).expect_code(0);
     let report: serde_json::Value = serde_json::from_str(&recovered.out).unwrap();
     let new = report["cluster"].as_str().unwrap();
     for file in [cluster.config(3), cluster.path("cluster.toml")] {
@@ -51,16 +50,14 @@ async fn a_survivor_becomes_the_cluster_and_the_old_members_are_fenced_off() {
     let dir = cluster.path("node1");
     let repair = |flags: &[&str]| run(synod(Path::new(".")).arg("repair").arg(&dir).args(flags));
     assert_eq!(repair(&["--cluster", new]).code, Some(2), "only with --force");
-    let repaired = repair(&["--force", "--cluster", new]);
-    assert_eq!(repaired.code, Some(0), "{repaired:?}");
+    let repaired = repair(&["--force", "--cluster", new]).expect_code(0);
     assert!(repaired.out.contains("synod members add"), "{repaired:?}");
     let file = cluster.config(1);
     let text = std::fs::read_to_string(&file).unwrap();
     std::fs::write(&file, format!("join = true\n{}", text.replace(OLD, new))).unwrap();
     cluster.run(1);
     until("it waits to be added", async || cluster.status(1).await).await;
-    let added = cluster.synod_with_long_timeout(&["members", "add", &cluster.clients[0]]);
-    assert_eq!(added.code, Some(0), "{added:?}");
+    cluster.synod_with_long_timeout(&["members", "add", &cluster.clients[0]]).expect_code(0);
     cluster.ready().await;
     assert_eq!(
         cluster.synod_with_long_timeout(&["kv", "get", "k", "--cluster", &cluster.clients[0]]).out,
@@ -97,8 +94,7 @@ async fn recover_as_root_leaves_the_chunk_directory_to_its_user() {
         return synod_skip::skipped("only root can give a directory to another user");
     }
     chown(cluster.path("node1/log"), Some(USER), None).unwrap();
-    let recovered = cluster.synod(&["recover", "node1", "--accept-data-loss"]);
-    assert_eq!(recovered.code, Some(0), "{recovered:?}");
+    cluster.synod(&["recover", "node1", "--accept-data-loss"]).expect_code(0);
     assert_eq!(cluster.path("node1/chunks/owner").metadata().unwrap().uid(), USER);
     for file in cluster.path("node1/log").read_dir().unwrap() {
         assert_eq!(file.unwrap().metadata().unwrap().uid(), USER);

@@ -51,10 +51,6 @@ fn dir(cluster: &Cluster, node: usize) -> PathBuf {
     cluster.path(&format!("node{node}"))
 }
 
-fn log(cluster: &Cluster, node: usize) -> String {
-    fs::read_to_string(cluster.path(&format!("node{node}.log"))).unwrap()
-}
-
 fn find_marker(path: &Path) -> Option<usize> {
     let bytes = fs::read(path).ok()?;
     bytes.windows(MARKER.len()).take(1 << 20).position(|part| part == MARKER.as_bytes())
@@ -138,7 +134,7 @@ async fn a_damaged_node_waits_for_the_others_and_two_damaged_nodes_give_up_nothi
     cluster.run(1);
     cluster.run(3);
     let reason = "no majority of the other nodes serves kv";
-    until("node 3 waits", async || log(&cluster, 3).contains(reason).then_some(())).await;
+    until("node 3 waits", async || cluster.log(3).contains(reason).then_some(())).await;
     let answer = get(&cluster.https[2], "/readyz");
     assert!(answer.contains(" 503 ") && answer.contains(reason), "{answer}");
     for command in ["status", "doctor"] {
@@ -150,7 +146,7 @@ async fn a_damaged_node_waits_for_the_others_and_two_damaged_nodes_give_up_nothi
     cluster.run(2);
     for node in [2, 3] {
         assert_eq!(cluster.ended(node).await, Some(6));
-        let log = log(&cluster, node);
+        let log = cluster.log(node);
         let last = log.lines().last().unwrap();
         assert!(last.contains("damaged: 2, 3") && last.contains("recover DIR --merge"), "{last}");
     }
@@ -175,7 +171,7 @@ async fn a_removed_node_does_not_add_itself() {
     let before = data(&cluster, 3);
     cluster.run(3);
     assert_eq!(cluster.ended(3).await, Some(6));
-    assert!(log(&cluster, 3).contains("it was removed from the cluster"));
+    assert!(cluster.log(3).contains("it was removed from the cluster"));
     assert_eq!(data(&cluster, 3), before);
     assert!(!cluster.status(1).await.unwrap().log.members.contains(NodeId(3)));
 }
@@ -197,7 +193,7 @@ async fn a_node_keeps_the_data_of_a_service_that_is_switched_off() {
     fs::remove_file(dir(&cluster, 3).join("last-members")).unwrap();
     fs::remove_file(dir(&cluster, 3).join(FIRST_SEGMENT)).unwrap();
     cluster.run(3);
-    let waits = async || log(&cluster, 3).contains("no other node hosts queue").then_some(());
+    let waits = async || cluster.log(3).contains("no other node hosts queue").then_some(());
     until("node 3 waits", waits).await;
     assert!(!dir(&cluster, 3).join("damaged-1").exists());
 
@@ -305,7 +301,7 @@ async fn a_node_keeps_the_only_copies_of_its_chunks_and_rows() {
     damage_log(&dir(&cluster, 3));
     cluster.run(3);
     until_rejoined(&dir(&cluster, 3), 1).await;
-    let has_moved = |node| log(&cluster, node).contains("data moves to nodes [1, 2]\n");
+    let has_moved = |node| cluster.log(node).contains("data moves to nodes [1, 2]\n");
     assert!(!has_moved(1) && !has_moved(2), "the node stays in the ring while it is a learner");
     for number in 0..6 {
         let read = async |words: String| until(&words, async || done(&cluster, &words)).await;
@@ -335,7 +331,7 @@ async fn a_single_node_survives_a_flipped_bit_in_its_last_batch_and_in_each_smal
     cluster.run(1);
     cluster.ready().await;
     assert_serves(&cluster);
-    assert!(log(&cluster, 1).contains("corrected a damaged batch"));
+    assert!(cluster.log(1).contains("corrected a damaged batch"));
 
     let files =
         ["identity.toml", "groups.toml", "committed", "last-members"].map(|name| dir.join(name));

@@ -169,7 +169,7 @@ impl Secure {
 
     /// Waits until a node has logged these words.
     async fn logs(&self, node: usize, words: &str) {
-        let log = || std::fs::read_to_string(self.0.path(&format!("node{node}.log"))).unwrap();
+        let log = || self.0.log(node);
         until(&format!("node {node} says {words:?}"), async || log().contains(words).then_some(()))
             .await;
     }

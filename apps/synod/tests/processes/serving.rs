@@ -171,8 +171,7 @@ async fn connections_beyond_the_limit_are_refused_with_the_reason() {
     let first = cluster.kv(Duration::from_secs(20)).await;
     let second = cluster.kv(Duration::from_secs(20)).await;
     first.put("k", "v").await.unwrap();
-    let refused = cluster.synod(&["kv", "get", "k"]);
-    assert_eq!(refused.code, Some(5), "{refused:?}");
+    let refused = cluster.synod(&["kv", "get", "k"]).expect_code(5);
     assert!(refused.err.contains("2 connections, which is its limit"), "{refused:?}");
     second.close().await;
     until("there is room again", async || {

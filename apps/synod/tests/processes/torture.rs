@@ -259,8 +259,7 @@ fn the_s3_api_survives_torture() {
 async fn a_round_of_s3_leaves_nothing_for_later_drains_to_move() {
     let dir = tempfile::tempdir().unwrap();
     let arguments = "torture s3 --nodes 1 --faults kill --duration 3s --dir .";
-    let ran = run(synod(dir.path()).args(arguments.split(' ')));
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    run(synod(dir.path()).args(arguments.split(' '))).expect_code(0);
 
     let mut cluster = Cluster::adopt(dir);
     cluster.run(1);

@@ -117,6 +117,5 @@ async fn the_queue_needs_no_http_address_in_the_file_of_its_cluster() {
     let mut described = synod_cluster::config::Cluster::read(&file).unwrap();
     described.nodes[0].http = None;
     fs::write(file, described.to_toml()).unwrap();
-    let pushed = cluster.synod_with_long_timeout(&["queue", "push", "work"]);
-    assert_eq!(pushed.code, Some(0), "{pushed:?}");
+    cluster.synod_with_long_timeout(&["queue", "push", "work"]).expect_code(0);
 }

@@ -140,7 +140,7 @@ async fn empty_nodes_found_nothing_beside_one_that_waits_for_a_volume() {
     }
     for node in [1, 2] {
         until("the node names its witness", async || {
-            let log = fs::read_to_string(cluster.path(&format!("node{node}.log"))).unwrap();
+            let log = cluster.log(node);
             log.contains("node 3 belongs to an existing cluster").then_some(())
         })
         .await;

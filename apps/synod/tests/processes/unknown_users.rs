@@ -9,16 +9,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpSocket;
 
 use crate::cluster::{Cluster, run, synod_of};
+use crate::workers::is_root;
 
 const OTHER_USER: u32 = 65_533;
-
-fn is_root() -> bool {
-    let is_root = rustix::process::geteuid().is_root();
-    if !is_root {
-        synod_skip::skipped("needs root");
-    }
-    is_root
-}
 
 /// Sends a request from a socket of another user, and returns the whole response.
 async fn send_as_other_user(address: &str, line: &str, headers: &str) -> String {
@@ -94,5 +87,5 @@ async fn only_the_owner_gets_a_link_and_only_its_path_with_its_cookie_admits() {
         let response = send(line, headers).await;
         assert_eq!(&response[9..12], status, "{line} {headers}: {response}");
     }
-    assert!(!std::fs::read_to_string(cluster.path("node1.log")).unwrap().contains(token));
+    assert!(!cluster.log(1).contains(token));
 }

@@ -291,8 +291,7 @@ fn a_running_cluster_refuses_what_it_does_not_have() {
 fn a_second_cluster_in_the_same_directory_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let first = Up::start(dir.path(), &["--nodes", "1"]);
-    let second = run(synod(dir.path()).args(["up"]));
-    assert_eq!(second.code, Some(6), "{second:?}");
+    let second = run(synod(dir.path()).args(["up"])).expect_code(6);
     let pid = format!("pid {}", first.child.id());
     assert!(second.err.contains("in use") && second.err.contains(&pid), "{second:?}");
     assert!(second.err.contains("nothing was changed") && second.out.is_empty(), "{second:?}");
@@ -387,8 +386,7 @@ fn a_detached_start_reports_its_failure() {
     let identity = dir.path().join("synod-data/node1/identity.toml");
     std::fs::write(&identity, "nonsense").unwrap();
     std::fs::remove_file(identity.with_file_name("log/identity.toml.copy")).unwrap();
-    let failed = up();
-    assert_eq!(failed.code, Some(6), "{failed:?}");
+    let failed = up().expect_code(6);
     assert!(failed.err.contains("identity.toml"), "{failed:?}");
 }
 
@@ -400,8 +398,7 @@ fn a_cluster_that_could_not_be_written_can_be_made_later() {
     let full = "trap '' XFSZ; ulimit -f 0; exec \"$0\" up --nodes 1 --port 0 --dir a/b";
     let mut shell = std::process::Command::new("sh");
     shell.args(["-c", full, env!("CARGO_BIN_EXE_synod")]).current_dir(dir.path());
-    let failed = run(shell.env("XDG_RUNTIME_DIR", dir.path()));
-    assert_eq!(failed.code, Some(6), "{failed:?}");
+    let failed = run(shell.env("XDG_RUNTIME_DIR", dir.path())).expect_code(6);
     assert!(failed.err.contains("nothing was changed"), "{failed:?}");
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0, "that is true");
     drop(Up::start(dir.path(), &["--nodes", "1", "--dir", "a/b"]));
@@ -485,16 +482,14 @@ async fn leaders_are_killed_only_where_they_are_started_again() {
     let failover = ["bench", "failover", "--rounds", "1", "--calm-ms", "0", "--json"];
     let failover = || run(synod(dir.path()).args(failover).args(AMPLE));
     let up = Up::start(dir.path(), &[]);
-    let refused = failover();
-    assert_eq!(refused.code, Some(2), "{refused:?}");
+    let refused = failover().expect_code(2);
     assert!(refused.out.contains("nothing was killed"), "{refused:?}");
     assert!(up.events.try_recv().is_err(), "nothing was");
     let pids = up.pids.clone();
     drop(up);
     gone(&pids).await;
     let up = Up::start(dir.path(), &["--restart"]);
-    let printed = failover();
-    assert_eq!(printed.code, Some(0), "{printed:?}");
+    failover().expect_code(0);
     assert!(up.event("ended")["restarted"].is_u64());
     assert_eq!(kv(dir.path(), &["range"]).out, "", "no key is left of it");
 }

@@ -32,10 +32,6 @@ fn old_cluster() -> Cluster {
     Cluster::adopt(dir)
 }
 
-fn log_of(cluster: &Cluster, node: usize) -> String {
-    fs::read_to_string(cluster.path(&format!("node{node}.log"))).unwrap()
-}
-
 #[tokio::test]
 #[ignore = "ci: starts real processes"]
 async fn old_data_is_served_only_once_the_member_that_is_down_is_removed() {
@@ -77,7 +73,7 @@ async fn old_data_is_served_only_once_the_member_that_is_down_is_removed() {
     assert!(cluster.synod(&["status"]).out.contains("waits for the upgrade"));
     let running = cluster.synod_with_long_timeout(&["members", "remove", "2"]);
     assert!(running.code == Some(3) && running.err.contains("node 2 runs"), "{running:?}");
-    let log = log_of(&cluster, 1);
+    let log = cluster.log(1);
     assert!(!log.contains("snapshot written") && !log.contains("has a disk"), "{log}");
 
     let unsure = cluster.synod_with_long_timeout(&["members", "remove", "3"]);
@@ -141,10 +137,9 @@ async fn an_older_peer_and_a_low_peer_version_are_refused_with_advice() {
     stream.read_to_end(&mut refusal).unwrap();
     assert!(refusal.ends_with(b"synod/p2\x0f\x00\x02\x0f"), "{refusal:?}");
     let advice = "stop all nodes to upgrade, or upgrade to 0.1.6 first";
-    until("the advice is logged", async || log_of(&cluster, 1).contains(advice).then_some(()))
-        .await;
+    until("the advice is logged", async || cluster.log(1).contains(advice).then_some(())).await;
 
     let held = cluster.join_with("[limits]\npeer_version = 13");
     assert_ne!(cluster.ended(held).await, Some(0));
-    assert!(log_of(&cluster, held).contains("remove `peer_version`, and either stop all nodes"));
+    assert!(cluster.log(held).contains("remove `peer_version`, and either stop all nodes"));
 }

@@ -57,8 +57,7 @@ fn a_backup_prints_counts_and_task_ids_stay_short_after_a_restore() {
     assert_eq!(run(&mut up.command("down")).code, Some(0));
     std::fs::remove_dir_all(up.dir.path().join("synod-data")).unwrap();
     for words in ["restore saved --dir synod-data --port 0", "up --detach"] {
-        let ran = run(&mut up.command(words));
-        assert_eq!(ran.code, Some(0), "{ran:?}");
+        run(&mut up.command(words)).expect_code(0);
     }
     up.done("tasks run --name web --sandbox -- sleep 60");
     let tasks = up.done("tasks ps").out;

@@ -14,13 +14,13 @@ const SNAPSHOTS: &str = "[log]\nsnapshot_every = 10";
 
 /// Declares that `node` has a new disk for `volume`.
 pub(crate) fn declare_replaced(cluster: &Cluster, node: usize, volume: &str) {
-    let ran = cluster.synod(&["repair", &format!("node{node}"), "--replaced", volume]);
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    cluster.synod(&["repair", &format!("node{node}"), "--replaced", volume]).expect_code(0);
 }
 
-fn shell(cluster: &Cluster, script: &str) {
+pub(crate) fn shell(cluster: &Cluster, script: &str) -> String {
     let ran = run(Command::new("sh").current_dir(cluster.path("")).args(["-ec", script]));
     assert_eq!(ran.code, Some(0), "{script}: {ran:?}");
+    ran.out
 }
 
 fn mount(cluster: &Cluster, disk: &str, at: &str) {
@@ -49,12 +49,8 @@ fn start(cluster: &mut Cluster, node: usize) {
     cluster.run_command(node, unprivileged(cluster));
 }
 
-fn log(cluster: &Cluster, node: usize) -> String {
-    fs::read_to_string(cluster.path(&format!("node{node}.log"))).unwrap()
-}
-
 async fn until_logged(cluster: &Cluster, node: usize, words: &str) {
-    until(words, async || log(cluster, node).contains(words).then_some(())).await;
+    until(words, async || cluster.log(node).contains(words).then_some(())).await;
 }
 
 /// Writes until `node` has a snapshot.
@@ -114,7 +110,7 @@ async fn a_running_node_starts_again_when_a_volume_or_its_directory_returns() {
         until_logged(&cluster, 1, &format!("{path} is empty or gone")).await;
         shell(&cluster, &format!("test ! -e {path}; mv away {path}"));
         let has_started =
-            async || (log(&cluster, 1).matches(" serving ").count() == starts).then_some(());
+            async || (cluster.log(1).matches(" serving ").count() == starts).then_some(());
         until("the node has started again", has_started).await;
         assert_serves(&mut cluster).await;
     }
@@ -186,8 +182,7 @@ async fn a_rejoin_a_recovery_and_a_repair_work_on_mount_points() {
 
     let offline = |cluster: &mut Cluster, words: &str| {
         cluster.kill_all();
-        let ran = run(unprivileged(cluster).args(words.split(' ')).arg("--json"));
-        assert_eq!(ran.code, Some(0), "{ran:?}");
+        let ran = run(unprivileged(cluster).args(words.split(' ')).arg("--json")).expect_code(0);
         serde_json::from_str::<serde_json::Value>(&ran.out).unwrap()
     };
     offline(&mut cluster, "recover node1 --accept-data-loss --merge node2 node3");
@@ -224,7 +219,7 @@ async fn a_wrong_mode_is_no_damage_and_the_advised_command_helps() {
         let repair = run(unprivileged(&cluster).args(["repair", "node3"]));
         assert!(repair.code == Some(6) && repair.err.contains("Permission denied"), "{repair:?}");
 
-        shell(&cluster, log(&cluster, 3).rsplit('`').nth(1).unwrap());
+        shell(&cluster, cluster.log(3).rsplit('`').nth(1).unwrap());
         start(&mut cluster, 3);
         assert_serves(&mut cluster).await;
     }
@@ -256,7 +251,7 @@ async fn a_directory_on_a_disk_that_is_not_mounted_is_retried_and_advice_names_t
         shell(&cluster, script);
         start(&mut cluster, 1);
         assert_eq!(cluster.ended(1).await, Some(8), "{script}");
-        assert!(log(&cluster, 1).lines().last().unwrap().contains(words), "{}", log(&cluster, 1));
+        assert!(cluster.log(1).lines().last().unwrap().contains(words), "{}", cluster.log(1));
     }
 }
 

@@ -12,7 +12,7 @@ use synod_tls::{Relation, Source};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
-use crate::cluster::{Cluster, TIMEOUT, run, until};
+use crate::cluster::{Cluster, TIMEOUT, run, until, words};
 use crate::fs::healthy;
 use crate::fs::storage::StorageNode;
 
@@ -25,11 +25,7 @@ fn guarded() -> String {
     format!("{head}\ntrusted_hosts = ['192.0.2.9']\ns3.listen = '127.0.0.1:0'\n{}", crate::s3::KEYS)
 }
 
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
-
-fn is_root() -> bool {
+pub(crate) fn is_root() -> bool {
     let is_root = rustix::process::geteuid().is_root();
     if !is_root {
         synod_skip::skipped("needs root");

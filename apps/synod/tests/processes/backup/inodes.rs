@@ -7,14 +7,11 @@ use bytes::Bytes;
 use synod_fs_client::inode::{Kind, Make, Op, Owner, Stat, Time, Update};
 use synod_fs_client::{Change, Client, Error, InodeId, Layout, Options, Path};
 
+use super::outside::path;
 use super::{json_output, words};
 use crate::cluster::{Cluster, until};
 
 const SERVICES: &str = r#"services = ["kv", "fs"]"#;
-
-fn path(text: &str) -> Path {
-    text.parse().unwrap()
-}
 
 async fn start(settings: &str) -> (Cluster, Client) {
     let cluster = Cluster::start_with(1, settings).await;

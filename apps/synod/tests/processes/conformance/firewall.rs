@@ -18,8 +18,7 @@ const SETUP: &str =
 fn change_rules(verb: &str, ports: &[u16]) {
     for port in ports {
         let words = format!("rule {verb} pref 1 dport {port} prohibit");
-        let ran = run(Command::new("ip").args(words.split(' ')));
-        assert_eq!(ran.code, Some(0), "{ran:?}");
+        run(Command::new("ip").args(words.split(' '))).expect_code(0);
     }
 }
 

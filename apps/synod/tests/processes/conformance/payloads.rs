@@ -81,9 +81,7 @@ pub(super) fn files(request: &str, chunk: &Chunk) -> Request {
         }
         ("read", length) => {
             let read = Request::Read(chunk.handle, chunk.stamp, 0..length.parse().unwrap());
-            let mut encoded = Vec::new();
-            synod_codec::encode(&read, &mut encoded);
-            return Request::Within(CHUNK_FILE.parse().unwrap(), encoded);
+            return Request::Within(CHUNK_FILE.parse().unwrap(), synod_codec::to_vec(&read));
         }
         ("push", _) => {
             return Request::Push(Push {

@@ -33,9 +33,7 @@ const BULK_WRITES: u64 = 32;
 const BULK_BYTES: usize = 512 << 10;
 
 fn tc(words: &str) -> String {
-    let ran = run(Command::new("tc").args(words.split(' ')));
-    assert_eq!(ran.code, Some(0), "{ran:?}");
-    ran.out
+    run(Command::new("tc").args(words.split(' '))).expect_code(0).out
 }
 
 /// Sends all traffic of these ports through the slow classes.

@@ -146,8 +146,7 @@ async fn the_restore_of_etcdctl_works_for_snapshots_of_etcd_and_of_synod() {
         for member in 0..count {
             let restore =
                 format!("snapshot restore saved.db {}{bump}", members.restore_flags(member));
-            let ran = members.etcdctl(0, &restore);
-            assert_eq!(ran.code, Some(0), "{ran:?}");
+            members.etcdctl(0, &restore).expect_code(0);
             members.start_one(member, "");
         }
         let expected = (revision + if can_bump { 1_000 } else { 0 }, keys);

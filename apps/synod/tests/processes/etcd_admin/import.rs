@@ -80,8 +80,7 @@ async fn a_snapshot_is_restored_by_synod_and_by_etcd() {
     assert_eq!(source.etcdctl(0, &format!("--user root:root snapshot save {file}")).code, Some(0));
 
     let dir = tempfile::tempdir().unwrap();
-    let ran = run(synod(dir.path()).args(["restore", &file, "--dir", ".", "--port", "0"]));
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    run(synod(dir.path()).args(["restore", &file, "--dir", ".", "--port", "0"])).expect_code(0);
     let mut restored = Cluster::adopt(dir);
     restored.run_all();
     restored.ready().await;
@@ -93,8 +92,7 @@ async fn a_snapshot_is_restored_by_synod_and_by_etcd() {
     let restore = format!(
         "snapshot restore {file} --name m0 --initial-cluster m0={url} --initial-advertise-peer-urls {url}"
     );
-    let ran = real.etcdctl(0, &restore);
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    real.etcdctl(0, &restore).expect_code(0);
     let real = real.run("").await;
     assert!(contents(&real.client(0).await).await == expected);
     auth::log_in(&client, "root").await.call(&AuthDisableRequest {}).await.unwrap();

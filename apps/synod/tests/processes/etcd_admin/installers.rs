@@ -215,8 +215,7 @@ fn all_refusals_come_in_one_message_and_change_nothing() {
         ("--config-file broken.yml", "broken.yml: |line 2"),
         ("--config-file absent.yml", "absent.yml: No such file"),
     ] {
-        let ran = run(&mut members.etcd(flags));
-        assert_eq!(ran.code, Some(2), "{ran:?}");
+        let ran = run(&mut members.etcd(flags)).expect_code(2);
         for words in expected.split('|') {
             assert!(ran.err.contains(words), "{words}: {ran:?}");
         }

@@ -7,13 +7,7 @@ use tokio::task::spawn_blocking;
 
 use super::import::{contents, fill};
 use super::{Members, auth, peer, put, range};
-use crate::cluster::{Ran, run, synod};
-
-#[track_caller]
-fn expect(ran: &Ran, code: i32, texts: &[&str]) {
-    let has_all = texts.iter().all(|text| ran.out.contains(text) || ran.err.contains(text));
-    assert!(ran.code == Some(code) && has_all, "{ran:?}");
-}
+use crate::cluster::{expect, run, synod};
 
 #[tokio::test]
 #[ignore = "ci: needs etcd"]

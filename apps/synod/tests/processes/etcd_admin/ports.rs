@@ -212,8 +212,7 @@ async fn a_removed_node_ends_its_watches_and_fails_its_probes() {
     let cluster = Cluster::start_with(2, "services = [\"kv\", \"etcd\"]\n").await;
     let client = Client::connect(&cluster.clients[1]).await.unwrap();
     let (_sender, mut events) = watch(&client).await.unwrap();
-    let ran = cluster.synod_aside(&["members", "remove", "2", "--timeout-ms", "30000"]).await;
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    cluster.synod_aside(&["members", "remove", "2", "--timeout-ms", "30000"]).await.expect_code(0);
 
     assert_eq!(timeout(TIMEOUT, events.next()).await.unwrap().unwrap_err().code, Code::Unavailable);
     assert_eq!(statuses(&cluster.clients[1], &["/livez", "/v3/kv/range"]).await, [503, 503]);

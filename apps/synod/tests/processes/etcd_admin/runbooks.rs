@@ -51,9 +51,7 @@ impl Members {
 
     /// Runs a member that is expected to refuse its start.
     pub(super) fn refused(&self, member: usize, flags: &str) -> Ran {
-        let ran = run(&mut self.etcd(&self.plain_flags(member, flags)));
-        assert_eq!(ran.code, Some(2), "{ran:?}");
-        ran
+        run(&mut self.etcd(&self.plain_flags(member, flags))).expect_code(2)
     }
 
     /// Kills the process that was started at this position.

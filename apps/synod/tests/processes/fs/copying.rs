@@ -125,8 +125,7 @@ async fn a_copy_gets_no_wider_mode_than_cp_gives_it() {
         synod put -rf open /kept; synod get -rf /open kept; synod cp /open/file /kept/cp"#;
     let mut shell = Command::new("sh");
     shell.args(["-ec", script]).arg(cluster.command(&[]).get_program());
-    let ran = run(shell.current_dir(cluster.path("")));
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    run(shell.current_dir(cluster.path(""))).expect_code(0);
 
     for (name, mode) in [
         ("private", 0o600),
@@ -210,8 +209,7 @@ fn restore_older_versions(cluster: &Cluster) {
 fn failed_get(cluster: &Cluster, source: &str) -> String {
     let library = preload::compile(&cluster.path(""), source);
     let mut get = cluster.command(&["fs", "get", "-rf", "/in", ".", "--timeout", "60s"]);
-    let ran = run(get.env("LD_PRELOAD", library));
-    assert_eq!(ran.code, Some(3), "{ran:?}");
+    let ran = run(get.env("LD_PRELOAD", library)).expect_code(3);
     ran.err
 }
 
@@ -228,8 +226,7 @@ async fn a_download_that_has_not_reached_the_disk_replaces_nothing() {
 
     let library = preload::compile(&cluster.path(""), preload::FAILING_SYNCS);
     let mut get = cluster.command(&["fs", "get", "-rf", "--no-sync", "/in", "."]);
-    let ran = run(get.args(["--timeout", "60s"]).env("LD_PRELOAD", library));
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    run(get.args(["--timeout", "60s"]).env("LD_PRELOAD", library)).expect_code(0);
     assert_ne!(fs::read(cluster.path("in/run")).unwrap(), b"old");
 }
 

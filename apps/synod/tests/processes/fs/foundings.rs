@@ -74,8 +74,7 @@ async fn survive_an_old_copy(cluster: &mut Cluster, client: &Client) {
     until("the kept chunks are listed", is_listed).await;
     let refused = cluster.synod(&["fs", "release"]);
     assert!(refused.err.contains("nothing was changed"), "{refused:?}");
-    let released = cluster.synod(&["fs", "release", "--accept-data-loss"]);
-    assert_eq!(released.code, Some(0), "{released:?}");
+    cluster.synod(&["fs", "release", "--accept-data-loss"]).expect_code(0);
     assert!(files(cluster, "disk", ".chunk") == before);
 }
 
@@ -167,8 +166,7 @@ async fn a_disk_waits_for_its_volume_until_it_is_removed() {
     drop(node);
     rename(&cluster, "disk", "volume");
     let _node = StorageNode::start(&cluster, "a", &["disk"]);
-    let removed = cluster.synod(&["fs", "disks", "remove", &first]);
-    assert_eq!(removed.code, Some(0), "{removed:?}");
+    cluster.synod(&["fs", "disks", "remove", &first]).expect_code(0);
     logs(&cluster, "a", "the disk is served").await;
     assert_ne!(id(&cluster, "disk").to_string(), first);
 }

@@ -121,8 +121,7 @@ async fn a_copied_disk_and_a_disk_of_another_cluster_are_refused_unchanged() {
     healthy(&client, 2).await;
     put(&client, "/f", Layout { copies: 1, ..Layout::default() }, b"contents").await.unwrap();
     for copy in [cluster.path("copy"), other.path("copy")] {
-        let copied = run(Command::new("cp").arg("-r").arg(cluster.path("disk")).arg(copy));
-        assert_eq!(copied.code, Some(0), "{copied:?}");
+        run(Command::new("cp").arg("-r").arg(cluster.path("disk")).arg(copy)).expect_code(0);
     }
     // All clusters of the tests have the same id.
     let foreign = format!("node {} of cluster 00000000000000ab\n", id(&cluster, "disk"));

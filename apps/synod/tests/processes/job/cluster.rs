@@ -7,7 +7,7 @@ use serde_json::Value;
 use synod_io::process::BlockingGroup;
 
 use super::{SPLIT, SUM, Site};
-use crate::cluster::{Cluster, Ran, STEADY, TIMEOUT, synod_of, until};
+use crate::cluster::{Cluster, Ran, STEADY, TIMEOUT, synod_of, until, words};
 use crate::two_foundings::swap_volumes;
 
 const SERVICES: &str = r#"services = ["kv", "fs", "jobs"]"#;
@@ -60,10 +60,6 @@ pub(super) fn worker(cluster: &Cluster, name: &str, setup: &str) -> BlockingGrou
     let script = format!("{setup}\nexec \"$0\" job worker {flags} --dir {name}");
     command.args(["-c", &script, env!("CARGO_BIN_EXE_synod")]).env("WORKER", name);
     BlockingGroup::spawn(command.stderr(Stdio::null())).unwrap()
-}
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
 }
 
 fn fs_done(cluster: &Cluster, line: &str) -> String {
@@ -228,8 +224,7 @@ async fn workers_run_as_tasks_of_the_cluster_manager() {
         start_with(1, "worker = false", r#"services = ["kv", "fs", "jobs", "tasks"]"#).await;
     let mut run = words("tasks run --name mapreduce --instances 2 --cpus 0.1 --mem 2G --");
     run.extend([env!("CARGO_BIN_EXE_synod"), "job", "worker", "--cluster", &cluster.https[0]]);
-    let ran = cluster.synod_with_long_timeout(&run);
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    cluster.synod_with_long_timeout(&run).expect_code(0);
     wait_for_workers(&site, 2).await;
     assert_eq!(site.done(&words("count book-*.txt -o out")), site.counted());
     assert_eq!(cluster.synod_with_long_timeout(&words("tasks stop mapreduce")).code, Some(0));
@@ -299,8 +294,7 @@ async fn a_failed_job_shows_its_logs_and_resumes_with_the_corrected_program() {
 #[ignore = "ci: starts real processes"]
 async fn a_drained_node_gets_no_tasks() {
     let (cluster, site) = start(3, &format!("slots = 1\n{SHARING}")).await;
-    let ran = cluster.synod_with_long_timeout(&words("members drain 3"));
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    cluster.synod_with_long_timeout(&words("members drain 3")).expect_code(0);
     let is_seen = || String::from_utf8(site.printed(&["workers"])).unwrap().contains("draining");
     until("the leader knows of the drain", async || is_seen().then_some(())).await;
     site.program("map", "cat > /dev/null; pwd");

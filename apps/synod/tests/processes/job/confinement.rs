@@ -6,14 +6,10 @@ use rustix::process::{Pid, Signal};
 
 use super::Site;
 use super::cluster::{start, wait_for_workers, worker};
-use crate::cluster::until;
+use crate::cluster::{until, words};
 
 /// A mapper that fails if another attempt has used its folder, and that needs a scratch file.
 const SCRATCH: &str = "mkdir mine || exit 9; cat > scratch.txt; cat scratch.txt side.txt";
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
 
 fn write_scratch_job(site: &Site) {
     for (name, text) in

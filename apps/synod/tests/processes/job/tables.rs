@@ -3,6 +3,7 @@
 use std::fs;
 
 use super::Site;
+use crate::cluster::words;
 
 const SALES: &str = "city,note,amount\r\n\
     Rome,plain,0.10\r\n\
@@ -14,10 +15,6 @@ const TOTALS: &str = "city\tcount\tsum\tmin\tmax\tmean\n\
     Oslo, NO\t1\t-2\t-2\t-2\t-2\n\
     Rome\t3\t10.3\t0.1\t10\t3.43333333333333\n\
     \"a \"\"b\"\"\tc\"\t0\t0\t\t\t\n";
-
-fn words(command: &str) -> Vec<&str> {
-    command.split(' ').collect()
-}
 
 /// The standard output of a job over a file `in` with this text.
 fn over(text: impl AsRef<[u8]>, command: &str) -> String {

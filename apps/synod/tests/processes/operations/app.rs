@@ -26,8 +26,7 @@ impl App {
              --timeout-ms 60000 -- sh -c"
         );
         let words = Vec::from_iter(words.split(' ').chain([script, app.dir()]));
-        let ran = site.cluster.synod_aside(&words).await;
-        assert_eq!(ran.code, Some(0), "{ran:?}");
+        site.cluster.synod_aside(&words).await.expect_code(0);
         app
     }
 

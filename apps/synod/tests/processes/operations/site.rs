@@ -35,8 +35,7 @@ impl Site {
         let dir = tempfile::tempdir().unwrap();
         let words = "up all --detach --port 0 --dir . --access-key test --secret-key test-secret"
             .split(' ');
-        let ran = run(synod(dir.path()).args(words));
-        assert_eq!(ran.code, Some(0), "{ran:?}");
+        run(synod(dir.path()).args(words)).expect_code(0);
         Self::new(Cluster::adopt(dir))
     }
 

@@ -122,8 +122,7 @@ async fn the_only_undamaged_node_is_stale(engine: EngineName) {
     .await;
     assert!(advice.contains("node3/log/") && !advice.contains("members replace"), "{advice}");
     let command = quoted(&advice, "synod recover");
-    let running = cluster.synod(&Vec::from_iter(command.split(' ')));
-    assert_eq!(running.code, Some(6), "{running:?}");
+    cluster.synod(&Vec::from_iter(command.split(' '))).expect_code(6);
     cluster.kill_all();
 
     let before = [1, 2, 3].map(|node| checksum(&cluster, node));

@@ -220,8 +220,7 @@ async fn an_added_member_is_listed_and_its_other_name_is_reported() {
     let node = cluster.join_with(&format!(
         "services = ['kv', 'redis']\nredis.listen = '127.0.0.1:0'\nredis.master_name = 'other'\n{settings}"
     ));
-    let added = cluster.synod_with_long_timeout(&["members", "add", &cluster.clients[node - 1]]);
-    assert_eq!(added.code, Some(0), "{added:?}");
+    cluster.synod_with_long_timeout(&["members", "add", &cluster.clients[node - 1]]).expect_code(0);
     let (leader, follower) = (locate(&cluster, 1).await.0, locate(&cluster, node).await.0);
     let mut first = sentinel(&cluster, 1).await;
     until_reply(&mut first, "SENTINEL REPLICAS mymaster", |list| list.contains(&follower)).await;

@@ -227,8 +227,7 @@ async fn a_policy_opens_one_action_on_its_keys_and_is_logged_and_listed() {
         assert!(doctor.contains(line), "{doctor}");
     }
     for line in [r#"allows anyone {"in/*": {Put}}"#, r#""/buckets/box/logo" the ACL public-read"#] {
-        let is_logged =
-            || std::fs::read_to_string(cluster.path("node1.log")).unwrap().contains(line);
+        let is_logged = || cluster.log(1).contains(line);
         until(line, async || is_logged().then_some(())).await;
     }
 }
@@ -265,7 +264,7 @@ async fn a_link_from_the_console_has_the_current_rights_of_its_maker() {
         s3.exchange(request.as_bytes()).await
     };
     assert_eq!(open("GET", target).await.body, "mine");
-    let log = || std::fs::read_to_string(secure.0.path("node1.log")).unwrap();
+    let log = || secure.0.log(1);
     let line = r#"a link to "/buckets/box/ann/a+b" for 600 s"#;
     until(line, async || log().contains(line).then_some(())).await;
     assert_eq!(open("DELETE", target).await.status, 403);

@@ -317,8 +317,7 @@ async fn a_backup_is_restored_into_the_buckets_of_the_settings() {
     for request in ["GET /box/k", "PUT /box/k new", "GET /box"] {
         assert_eq!(s3.send(request, &[]).await.status, 503, "{request} before the files are back");
     }
-    let restored = new.synod_with_long_timeout(&["restore", &file, "--into", "cluster.toml"]);
-    assert_eq!(restored.code, Some(0), "{restored:?}");
+    new.synod_with_long_timeout(&["restore", &file, "--into", "cluster.toml"]).expect_code(0);
     assert_eq!(s3.eventually("GET /box/k").await.header("x-amz-meta-colour"), "red");
 }
 

@@ -56,8 +56,7 @@ async fn the_durable_mode_takes_plain_passwords_if_asked_and_drops_a_removed_use
 async fn the_cache_serves_users_over_tls_within_their_permissions() {
     let (secure, [cluster, plain]) = start().await;
     secure.done("roles grant app read,write cache app:");
-    let added = secure.with(&[], "users add ann --role app --password", "first-secret\n");
-    assert_eq!(added.code, Some(0), "{added:?}");
+    secure.with(&[], "users add ann --role app --password", "first-secret\n").expect_code(0);
     let token = secure.done("users token ann web");
 
     Client::open(&cluster).await.expect(&[("PING", "-ERR this port speaks TLS only...")]).await;

@@ -212,6 +212,6 @@ async fn passwords_and_tokens_count_until_they_are_taken_away_and_leave_lines() 
         .anonymous()
         .with(Credential::Token(secure.done("users token ann over --valid 0s").trim().into()));
     assert_eq!(secure.http(&over, "GET /status", "").await.0, 401);
-    let log = std::fs::read_to_string(secure.0.path("node1.log")).unwrap();
+    let log = secure.0.log(1);
     assert!(!log.contains("secret") && !log.contains(&token));
 }

@@ -73,11 +73,7 @@ async fn files_are_apart(secure: &Secure, name: &str) -> NodeId {
         file.write(0, "contents").await.unwrap();
         chunks.push(client.open(path).await.unwrap().chunks(0..1).await.unwrap().remove(0).1);
     }
-    let within_own = |request: &Request| {
-        let mut encoded = Vec::new();
-        synod_codec::encode(request, &mut encoded);
-        Request::Within(own.clone(), encoded)
-    };
+    let within_own = |request: &Request| Request::Within(own.clone(), synod_codec::to_vec(request));
     let chunks_of_secret = Request::Query(Query::Chunks(ann.status(&secret).await.unwrap().id, 0));
     for request in [
         within_own(&chunks_of_secret),

@@ -58,8 +58,7 @@ async fn a_job_needs_the_right_to_run_programs_and_uses_only_its_submitters_file
     let elsewhere = json!({ "what": "", "paths": paths, "splits": [], "reduces": 1, "max_attempts": 1, "backups": false });
     let elsewhere = &elsewhere.to_string();
     assert_eq!(secure.http(&secure.user("ann"), "POST /jobs/submit", elsewhere).await.0, 403);
-    let done = job("ann", count);
-    assert_eq!(done.code, Some(0), "{done:?}");
+    job("ann", count).expect_code(0);
     let environment = job("ann", "run --map cat;env -i synod:///ann/in --staging /ann");
     assert!(environment.out.contains("mapreduce_job_id=2"), "{environment:?}");
     assert!(!environment.out.contains("SYNOD_"), "{environment:?}");

@@ -21,8 +21,7 @@ async fn all_that_a_removed_user_has_started_ends_although_the_name_returns() {
     until("files can be written", async || (put().await == Some(0)).then_some(())).await;
     for (user, flags) in [("ann", "web"), ("ann", "report --schedule @yearly"), ("bo", "kept")] {
         let words = format!("tasks run --mem 16M --name {flags} -- sleep 600");
-        let ran = secure.with(&[("SYNOD_CERT", &format!("certs/{user}.pem"))], &words, "");
-        assert_eq!(ran.code, Some(0), "{ran:?}");
+        secure.with(&[("SYNOD_CERT", &format!("certs/{user}.pem"))], &words, "").expect_code(0);
     }
     let words = ["job", "run", "--map", "sleep 600", "-i", "synod:///in", "-o", "synod:///out"];
     let mut command = secure.0.command(&words);
@@ -60,8 +59,7 @@ async fn all_that_a_removed_user_has_started_ends_although_the_name_returns() {
     until("only bo's app is left", async || (state().await == ended).then_some(())).await;
     assert!(secure.done("tasks show web").contains("owner: ann (removed)"));
 
-    let ran = secure.with(&[("SYNOD_CERT", "certs/bo.pem")], "tasks scale web 1", "");
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    secure.with(&[("SYNOD_CERT", "certs/bo.pem")], "tasks scale web 1", "").expect_code(0);
     assert!(secure.done("tasks show web").contains("owner: bo\n"));
     for name in ["web", "kept"] {
         secure.done(&format!("tasks stop {name}"));
@@ -76,8 +74,7 @@ async fn every_node_refuses_to_remove_the_owner_of_an_app_until_another_user_has
         secure.done(words);
     }
     let words = "tasks run --mem 16M --name report --schedule @yearly -- true";
-    let ran = secure.with(&[("SYNOD_CERT", "certs/ann.pem")], words, "");
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    secure.with(&[("SYNOD_CERT", "certs/ann.pem")], words, "").expect_code(0);
 
     for address in &secure.0.https {
         let variables = [("SYNOD_CA", "certs/ca.pem"), ("SYNOD_CERT", "certs/root.pem")];

@@ -73,6 +73,6 @@ async fn no_log_level_prints_a_key_and_doctor_names_the_shared_key_pair() {
     secure.logs(1, "afterwards").await;
 
     // The secret follows this mark in the command.
-    assert!(!fs::read_to_string(secure.0.path("node1.log")).unwrap().contains("s3-key"));
+    assert!(!secure.0.log(1).contains("s3-key"));
     secure.doctor_says(&["warning", "the key pair under [s3]"]).await;
 }

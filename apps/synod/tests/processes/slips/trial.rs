@@ -253,7 +253,7 @@ impl Trial {
     }
 
     pub(super) fn log(&self, node: usize) -> String {
-        fs::read_to_string(self.cluster.path(&format!("node{node}.log"))).unwrap()
+        self.cluster.log(node)
     }
 
     async fn wait_until_ready(&mut self) {

@@ -29,8 +29,7 @@ async fn expiry_is_undone_by_no_absent_node_and_no_restore() {
     cluster.kill(3);
     let brief = store.expiring(Expiry::After(Duration::from_secs(3)));
     surely(async || brief.put("k", "brief").await).await;
-    let saved = cluster.synod_with_long_timeout(&["backup", "saved", "--json"]);
-    assert_eq!(saved.code, Some(0), "{saved:?}");
+    cluster.synod_with_long_timeout(&["backup", "saved", "--json"]).expect_code(0);
     expired(&store, "k").await;
     cluster.run(3);
     expect_output(&cluster, "store get k --r all --timeout-ms 60000", 1, "no such key").await;

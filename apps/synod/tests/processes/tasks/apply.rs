@@ -88,8 +88,7 @@ async fn an_app_is_created_updated_and_rolled_back_and_a_repeated_apply_changes_
 
     let good = column(&cluster, "id");
     write_server(&cluster, "echo no database >&2; exit 7");
-    let failed = tasks(&cluster, "apply app/app.toml", "");
-    assert_eq!(failed.code, Some(3), "{failed:?}");
+    let failed = tasks(&cluster, "apply app/app.toml", "").expect_code(3);
     for part in ["version 3 of web failed", "exit code 7", "\n  no database\n", "back to version 1"]
     {
         assert!(failed.err.contains(part), "{part}: {failed:?}");

@@ -5,7 +5,7 @@ pub(super) mod web;
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use serde_json::{Value, json};
 use synod_io::random;
@@ -13,17 +13,11 @@ use synod_net::http::{Client, Request, Timeouts};
 use synod_tls::Connector;
 
 use super::{done, json, start, tasks};
-use crate::cluster::{Cluster, run, until};
+use crate::cluster::{Cluster, until};
 use crate::members::{members, up};
+use crate::volumes::shell;
 
 const DOWNLOAD: &str = "/tasks/files/download";
-
-/// The output of a shell script that runs in the cluster's directory.
-fn shell(cluster: &Cluster, script: &str) -> String {
-    let ran = run(Command::new("sh").args(["-ec", script]).current_dir(cluster.path("")));
-    assert_eq!(ran.code, Some(0), "{script}: {ran:?}");
-    ran.out
-}
 
 fn sha256(cluster: &Cluster, file: &str) -> String {
     shell(cluster, &format!("sha256sum {file}"))[..64].into()

@@ -64,8 +64,7 @@ fn ask(port: u16) -> std::io::Result<String> {
 /// Applies an app with one instance behind `port`. Returns the task's id and its node.
 async fn one_instance(cluster: &Cluster, port: u16) -> (String, usize) {
     // With a timeout of its own, a slow check does not take the instance out of the routes.
-    let applied = apply(cluster, &server("", &format!("port = {port}\nhealth_timeout = '60s'")));
-    assert_eq!(applied.code, Some(0), "{applied:?}");
+    apply(cluster, &server("", &format!("port = {port}\nhealth_timeout = '60s'"))).expect_code(0);
     let healthy = async || json(cluster, "ps web").into_iter().find(|task| task["healthy"] == true);
     let task = until("the master knows the task", healthy).await;
     let agent = json(cluster, "agents").into_iter().find(|agent| agent["id"] == task["agent"]);
@@ -206,8 +205,7 @@ secret_files.KEY = 'web/tls key'"#;
     let put = |key, value| assert_eq!(cluster.synod(&["kv", "put", key, value]).code, Some(0));
     put("web/password", "first-password");
     put("web/tls key", "private-key");
-    let applied = apply(&cluster, lines);
-    assert_eq!(applied.code, Some(0), "{applied:?}");
+    let applied = apply(&cluster, lines).expect_code(0);
 
     put("web/password", "second-password");
     assert!(done(&cluster, "restart web", "").ends_with("web: version 2, 1 of 1 ready\n"));

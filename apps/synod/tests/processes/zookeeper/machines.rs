@@ -69,8 +69,7 @@ impl Machines {
     }
 
     pub(super) fn shell(&self, script: &str) {
-        let ran = run(self.command(OUTSIDE, "sh").args(["-ec", script]));
-        assert_eq!(ran.code, Some(0), "{ran:?}");
+        run(self.command(OUTSIDE, "sh").args(["-ec", script])).expect_code(0);
     }
 
     /// Runs `synod` with words that are separated by spaces.
@@ -132,8 +131,7 @@ impl Machines {
         })
         .await;
         for words in ["backup saved.backup", "zookeeper export exported"] {
-            let ran = self.synod(machine, &format!("{words} {cluster}"));
-            assert_eq!(ran.code, Some(0), "{ran:?}");
+            self.synod(machine, &format!("{words} {cluster}")).expect_code(0);
         }
         for entry in fs::read_dir(self.path(&format!("data{machine}"))).unwrap().map(Result::unwrap)
         {

@@ -9,14 +9,8 @@ use tokio::task::spawn_blocking;
 
 use super::ensemble::{Ensemble, Program, has_zookeeper};
 use super::{EPHEMERAL, SERVICE, addresses, ask, children, client, create, read, word};
-use crate::cluster::{Cluster, Ran, run, until};
+use crate::cluster::{Cluster, Ran, expect, run, until};
 use crate::serving::counter_of;
-
-#[track_caller]
-fn expect(ran: &Ran, code: i32, texts: &[&str]) {
-    let has_all = texts.iter().all(|text| ran.out.contains(text) || ran.err.contains(text));
-    assert!(ran.code == Some(code) && has_all, "{ran:?}");
-}
 
 fn import(cluster: &Cluster, old: &Ensemble, flags: &[&str]) -> Ran {
     cluster.synod_with_long_timeout(

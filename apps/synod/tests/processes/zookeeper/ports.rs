@@ -263,6 +263,5 @@ fn curator_on_another_host_keeps_its_chroot_and_its_servers() {
         return synod_skip::skipped("a second host needs network namespaces");
     }
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/zookeeper/curator-elsewhere");
-    let ran = run(Command::new(script).arg(env!("CARGO_BIN_EXE_synod")));
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    run(Command::new(script).arg(env!("CARGO_BIN_EXE_synod"))).expect_code(0);
 }

@@ -200,8 +200,7 @@ async fn bitnami(machines: &mut Machines, lines: &str, refusal: &str) {
     write_jaas(machines, 3, "right");
     assert_eq!(read(&client(&["10.9.0.3:2181".into()]), "/a").await.unwrap().0, b"v");
     machines.is_operable(3).await;
-    let ran = machines.synod(3, "zookeeper get /a --cluster data3/synod-cluster.toml");
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    machines.synod(3, "zookeeper get /a --cluster data3/synod-cluster.toml").expect_code(0);
 }
 
 #[tokio::test]

@@ -63,8 +63,7 @@ async fn every_format_opens_and_a_wrong_password_is_named() {
     }
     let mut ensemble = Ensemble::new(1);
     let script = format!("{FUNCTIONS}{STORES}");
-    let made = run(Command::new("sh").args(["-ec", &script]).current_dir(ensemble.path("")));
-    assert_eq!(made.code, Some(0), "{made:?}");
+    run(Command::new("sh").args(["-ec", &script]).current_dir(ensemble.path(""))).expect_code(0);
     let lines = |keys: &str, password: &str, trust: &str| {
         format!(
             "client.portUnification=true\nssl.keyStore.location={keys}\nssl.keyStore.{password}\n\

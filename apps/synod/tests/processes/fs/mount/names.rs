@@ -165,8 +165,7 @@ async fn names_that_are_not_utf8_keep_their_bytes_and_have_a_name_for_other_clie
     }
     symlink(name(b"caf\xe9"), source.join(name(b"link\xe9"))).unwrap();
 
-    let copied = run(Command::new("rsync").arg("-a").arg(&source).arg(&a.dir));
-    assert_eq!(copied.code, Some(0), "{copied:?}");
+    run(Command::new("rsync").arg("-a").arg(&source).arg(&a.dir)).expect_code(0);
     let copy = b.path("source");
     let compared =
         run(Command::new("diff").args(["-r", "--no-dereference"]).args([&source, &copy]));

@@ -17,9 +17,7 @@ fn sqlite(mount: &Mount, statements: &str) -> Ran {
 
 /// Inserts a row, and returns the count of all.
 fn insert(mount: &Mount) -> String {
-    let ran = sqlite(mount, &format!("{INSERT} {COUNT}"));
-    assert_eq!(ran.code, Some(0), "{ran:?}");
-    ran.out
+    sqlite(mount, &format!("{INSERT} {COUNT}")).expect_code(0).out
 }
 
 /// Inserts a row without a sync, through a connection that stays open until its input ends.

@@ -153,8 +153,7 @@ async fn a_unit_takes_over_the_tasks_of_an_unprivileged_node_and_does_not_make_i
     // The unit hides the outermost folder of the node's user, so the keys must lie outside it.
     let mut init = synod_of(&copy, root);
     init.args(format!("init --services tasks,jobs {}", machines.flags(1)).split_whitespace());
-    let ran = run(init.uid(NOBODY).gid(NOBODY));
-    assert_eq!(ran.code, Some(0), "{ran:?}");
+    run(init.uid(NOBODY).gid(NOBODY)).expect_code(0);
     chown(machines.path(1, ""), Some(0), Some(0)).unwrap();
 
     // The node cannot keep a job's programs from its key, so it runs none.

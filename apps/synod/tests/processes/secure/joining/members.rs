@@ -100,8 +100,7 @@ async fn machines_come_back_after_their_certificates_have_expired_and_the_author
         |machine| machines.command(machine, &format!("join {}", machines.flags(machine))).output();
     std::thread::scope(|scope| {
         for started in [1, 2, 3].map(|machine| scope.spawn(move || start(machine))) {
-            let ran = Ran::of(started.join().unwrap().unwrap());
-            assert_eq!(ran.code, Some(0), "{ran:?}");
+            Ran::of(started.join().unwrap().unwrap()).expect_code(0);
         }
     });
     assert_eq!(machines.done(9, "kv get greeting").trim(), "hello");
