@@ -127,14 +127,13 @@ async fn a_peer_must_call_from_a_host_of_its_certificate() {
         assert_eq!(is_peer(&members, "far").await, expected, "{more}");
     }
 
-    // Earlier releases wrote the file without this key. Their templates often spell out the default.
+    // Releases 0.1.5 and 0.1.6 wrote a key that is now ignored. Templates often spell out the default.
     members.kill();
     let file = "m0.etcd/synod-members.json";
-    let old = members.read(file).replace(",\n  \"compares_peer_addresses\": true", "");
+    let old = members.read(file).replacen('{', "{\n  \"compares_peer_addresses\": true,", 1);
     members.write(file, &old);
     let members = members.run(&format!("{flags} --peer-skip-client-san-verification=false")).await;
     assert!(!is_peer(&members, "far").await);
-    assert_eq!(members.read(file), old);
 }
 
 #[tokio::test]

@@ -50,10 +50,6 @@ pub(super) struct Members {
     /// The value of `--initial-advertise-peer-urls` at the last start.
     #[serde(default)]
     advertised: Option<Url>,
-    /// Only 0.1.5 reads this key. Without it, a member that goes back to that release would accept
-    /// peers whose certificates are for other hosts.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    compares_peer_addresses: bool,
     #[serde(skip)]
     work: Work,
 }
@@ -87,11 +83,6 @@ pub struct Founders<'a> {
 }
 
 impl Members {
-    /// The defaults for a directory that this release creates.
-    fn new() -> Self {
-        Self { compares_peer_addresses: true, ..Self::default() }
-    }
-
     /// Reads the members from the data directory, or else from the flags. Changes nothing.
     pub(super) fn find(flags: &Flags, name: &str, data_dir: &Path) -> Result<Self, ErrorMessage> {
         let advertised = flags.text("initial-advertise-peer-urls").and_then(Url::parse);
@@ -174,7 +165,7 @@ impl Members {
                 own.peer_url
             );
         }
-        Ok(Self { cluster: cluster.finish(), own_id: own.id, all, ..Self::new() })
+        Ok(Self { cluster: cluster.finish(), own_id: own.id, all, ..Self::default() })
     }
 
     /// Replaces the computed ids by those of the running cluster. Leaves out members that are down.
@@ -202,7 +193,7 @@ impl Members {
         let taken = Vec::from_iter(all.iter().map(|member| member.id));
         let own_id = unused_member_id(&own.peer_url.to_string(), &taken).0;
         all.push(Member { id: own_id, ..own });
-        Ok(Self { cluster: cluster.0, own_id, joins: true, all, ..Self::new() })
+        Ok(Self { cluster: cluster.0, own_id, joins: true, all, ..Self::default() })
     }
 
     pub(super) fn own(&self) -> &Member {

@@ -97,7 +97,7 @@ impl Members {
         // Members that disagree on the voters must not count each other, so they get different ids.
         let mut cluster = Hash::default();
         cluster.update(&directory.cluster.to_le_bytes());
-        let mut members = Self::new();
+        let mut members = Self::default();
         let is_alone = directory.members.values().filter(|member| !member.is_learner).count() == 1;
         for (etcd_id, member) in &directory.members {
             if member.is_learner {
