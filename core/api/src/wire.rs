@@ -235,6 +235,8 @@ pub enum Outcome {
     Services(Vec<ServiceReport>),
     /// The answer to [`Ask::Evaluate`].
     Evaluated(mvcc::Reply),
+    /// The caller may not make the request, for this reason. A retry would be denied too.
+    Denied(String),
 }
 
 impl Outcome {
@@ -254,7 +256,8 @@ impl Outcome {
             | Self::Operated
             | Self::Refused { .. }
             | Self::Unknown
-            | Self::BadRequest(_) => None,
+            | Self::BadRequest(_)
+            | Self::Denied(_) => None,
         }
     }
 }

@@ -251,7 +251,11 @@ impl Connection {
 
     /// The next message that has come in whole.
     pub(crate) fn read(&mut self) -> Result<Option<FromServer>, Garbled> {
-        FromServer::read(&mut self.input)
+        let message = FromServer::read(&mut self.input);
+        if self.version == Version::WITHOUT_HELLO {
+            return Ok(message?.map(release_0_1_6::with_denial));
+        }
+        message
     }
 
     fn took(&mut self, count: usize) {

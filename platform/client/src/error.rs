@@ -5,7 +5,6 @@ use std::fmt;
 use synod_api::message::Rejected;
 use synod_api::mvcc;
 use synod_consensus::Refusal;
-use synod_tls::Denial;
 
 use crate::connection::OpenError;
 
@@ -64,6 +63,8 @@ pub enum Reason {
     /// Two servers closed the connection while they had the request. The request may have crashed
     /// them, so the client does not send it to a third.
     NotRepeated,
+    /// The server denied the request, and would deny a retry. The text names the missing permission.
+    Denied(String),
 }
 
 /// The cause of a timeout, as far as the client knows.
@@ -106,20 +107,15 @@ impl RequestError {
     /// Whether the user lacks a permission, was removed, or has a credential that is no longer valid.
     #[must_use]
     pub fn is_denial(&self) -> bool {
-        matches!(self, Self::NotDone(reason) if matches!(reason.denial(), Some(Denial::Rejected(_))))
+        matches!(self, Self::NotDone(Reason::Denied(_)))
     }
 }
 
 impl Reason {
-    /// Whether the server denied access, for good or until it has loaded its users.
+    /// Whether the server denied the request.
     #[must_use]
     pub fn is_denial(&self) -> bool {
-        self.denial().is_some()
-    }
-
-    fn denial(&self) -> Option<Denial> {
-        let Self::BadRequest(why) = self else { return None };
-        Denial::decode(why)
+        matches!(self, Self::Denied(_))
     }
 }
 
@@ -130,7 +126,9 @@ impl fmt::Display for Reason {
             Self::Refused(refusal) => write!(f, "the cluster refused: {refusal}"),
             Self::Rejected(rejected) => rejected.fmt(f),
             Self::SessionLost => write!(f, "the session ended before an answer came"),
-            Self::BadRequest(what) => write!(f, "the server refuses this: {what}"),
+            Self::BadRequest(what) | Self::Denied(what) => {
+                write!(f, "the server refuses this: {what}")
+            }
             Self::Closed => write!(f, "the client was closed"),
             Self::NotRepeated => write!(
                 f,

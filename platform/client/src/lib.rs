@@ -48,7 +48,7 @@
 //! such as a nested transaction.
 //!
 //! **TLS and users.** A client always uses the [`Connector`](synod_tls::Connector) that was current
-//! at its creation. A call without permission fails with [`Reason::BadRequest`], which names the
+//! at its creation. A call without permission fails with [`Reason::Denied`], which names the
 //! missing permission.
 //!
 //! Reading order: [`kv`](KvClient), `call`, `session`, `route`, `search`, `connection`, `calls`,

@@ -105,14 +105,10 @@ async fn ask(
         connection.flush()?;
         loop {
             match connection.read()? {
-                Some(FromServer::Reply(Reply { outcome, .. })) => {
-                    if let Outcome::BadRequest(why) = &outcome
-                        && let Some(denial) = Denial::decode(why)
-                    {
-                        return Err(OpenError::Denied(denial));
-                    }
-                    return Ok(outcome);
+                Some(FromServer::Reply(Reply { outcome: Outcome::Denied(why), .. })) => {
+                    return Err(OpenError::Denied(Denial::Rejected(why)));
                 }
+                Some(FromServer::Reply(Reply { outcome, .. })) => return Ok(outcome),
                 Some(FromServer::Goodbye(goodbye)) => return Err(goodbye.into()),
                 Some(FromServer::Members(_)) => {}
                 Some(_) => return Err(OpenError::NoWelcome),

@@ -158,8 +158,10 @@ pub fn write_operation(version: Version, id: u64, operation: &Operation, out: &m
 }
 
 pub fn write_reply(version: Version, reply: &Reply, out: &mut Vec<u8>) {
-    let is_report = matches!(reply.outcome, Outcome::Status(_) | Outcome::Services(_));
-    if is_report && version > Version::WITHOUT_HELLO {
+    if version == Version::WITHOUT_HELLO {
+        return release_0_1_6::write_reply(reply, out);
+    }
+    if matches!(reply.outcome, Outcome::Status(_) | Outcome::Services(_)) {
         return frame::write(kind::REPORT, 0, out, |out| named::encode(reply, out));
     }
     reply.write(out);

@@ -97,7 +97,7 @@ async fn delete_used_keys(
     for (name, _) in services {
         let entry = match kv.get(key(name)).await {
             // The etcd API has closed the keys. Asking again would only fill the audit log.
-            Err(ReadError(Reason::BadRequest(_))) => return Some(()),
+            Err(ReadError(Reason::Denied(_))) => return Some(()),
             entry => entry.ok()?,
         };
         let Some(entry) = entry else { continue };

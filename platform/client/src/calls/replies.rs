@@ -107,6 +107,7 @@ impl CallState {
             Outcome::Refused { .. } | Outcome::Unknown => return next,
             Outcome::Written(Response::Rejected(rejected)) => Reason::Rejected(rejected),
             Outcome::BadRequest(what) => Reason::BadRequest(what),
+            Outcome::Denied(why) => Reason::Denied(why),
             Outcome::Written(_)
             | Outcome::Read(_)
             | Outcome::Evaluated(_)
@@ -169,6 +170,10 @@ impl CallState {
                     Outcome::BadRequest(what) => {
                         self.settle(&call);
                         call.fail(Reason::BadRequest(what.clone()));
+                    }
+                    Outcome::Denied(why) => {
+                        self.settle(&call);
+                        call.fail(Reason::Denied(why.clone()));
                     }
                     Outcome::Written(_)
                     | Outcome::Read(_)
@@ -258,6 +263,7 @@ impl CallState {
             Outcome::Behind { .. } => Next::Leave(None),
             Outcome::Refused { .. }
             | Outcome::BadRequest(_)
+            | Outcome::Denied(_)
             | Outcome::Written(_)
             | Outcome::Read(_)
             | Outcome::Evaluated(_)

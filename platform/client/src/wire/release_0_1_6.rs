@@ -6,7 +6,7 @@
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use synod_api::wire::{
-    self, Affiliation, Ask, Garbled, Goodbye, Leader, Limits, Welcome, decode_lists,
+    self, Affiliation, Ask, Garbled, Goodbye, Leader, Limits, Outcome, Reply, Welcome, decode_lists,
 };
 use synod_codec::frame::{self, Frame};
 use synod_codec::{decode, encode};
@@ -110,14 +110,31 @@ pub(super) fn without_denial(goodbye: Goodbye) -> Goodbye {
     }
 }
 
-fn with_denial(message: FromServer) -> FromServer {
-    if let FromServer::Goodbye(Goodbye::Malformed(reason)) = &message
-        && let Some(denial) = Denial::decode(reason)
-    {
-        let is_lasting = matches!(denial, Denial::Rejected(_));
-        return FromServer::Goodbye(Goodbye::Denied { reason: reason.clone(), is_lasting });
+/// The denial of one request is an [`Outcome::BadRequest`] whose text has the same prefix.
+pub(super) fn write_reply(reply: &Reply, out: &mut Vec<u8>) {
+    if let Outcome::Denied(why) = &reply.outcome {
+        return Reply { id: reply.id, outcome: Outcome::BadRequest(why.clone()) }.write(out);
     }
-    message
+    reply.write(out);
+}
+
+/// Recognizes both kinds of denial by their text.
+pub(crate) fn with_denial(message: FromServer) -> FromServer {
+    match message {
+        FromServer::Goodbye(Goodbye::Malformed(reason)) => {
+            FromServer::Goodbye(match Denial::decode(&reason) {
+                Some(Denial::Rejected(_)) => Goodbye::Denied { reason, is_lasting: true },
+                Some(_) => Goodbye::Denied { reason, is_lasting: false },
+                None => Goodbye::Malformed(reason),
+            })
+        }
+        FromServer::Reply(Reply { id, outcome: Outcome::BadRequest(why) })
+            if Denial::decode(&why).is_some() =>
+        {
+            FromServer::Reply(Reply { id, outcome: Outcome::Denied(why) })
+        }
+        message => message,
+    }
 }
 
 #[derive(Serialize, Deserialize)]

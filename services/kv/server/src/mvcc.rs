@@ -14,7 +14,7 @@ use synod_kv_core::message::{Command, Response, Revision};
 use synod_kv_core::mvcc::{
     Configure, Done, Error, LeaseId, NO_LEASE, Op, Output, Read, Reply, Write,
 };
-use synod_kv_core::{Demand, LeaseRequest, encode_command};
+use synod_kv_core::{Demand, LeaseRequest, encode_command, wire};
 use synod_rights::Kind;
 use synod_runtime::{MemoryQuota, Outcome, Reply as _};
 
@@ -249,7 +249,7 @@ enum Failure {
 impl Failure {
     fn report(self, reply: ReplyTo) {
         match self {
-            Self::Denied(denial) => reply.refuse(denial.to_string()),
+            Self::Denied(denial) => reply.decline(wire::Outcome::Denied(denial.to_string())),
             Self::Refused(refusal) => reply.read(Outcome::Refused(refusal)),
         }
     }

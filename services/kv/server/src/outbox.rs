@@ -300,11 +300,6 @@ impl ReplyTo {
         }
     }
 
-    /// Rejects an invalid request that was not proposed.
-    pub(crate) fn refuse(self, what: String) {
-        self.decline(wire::Outcome::BadRequest(what));
-    }
-
     /// Answers a request that was not proposed.
     pub(crate) fn decline(mut self, outcome: wire::Outcome) {
         self.lighten();

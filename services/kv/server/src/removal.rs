@@ -65,10 +65,9 @@ pub(crate) fn spawn(
                     let reply = ReplyTo::client(outbox, id);
                     return handle.call_all([Call::Operate { operation, reply }]);
                 }
-                // A denial is the only refusal whose text clients show.
+                // Clients show the reason of a denial, and do not repeat the request.
                 Err(Objection::Loss(why)) => {
-                    return outbox
-                        .answer(id, wire::Outcome::BadRequest(format!("{DENIED}: {why}")));
+                    return outbox.answer(id, wire::Outcome::Denied(format!("{DENIED}: {why}")));
                 }
                 Err(Objection::Undecided) => Refusal::Busy,
             },

@@ -70,7 +70,7 @@ pub(crate) fn submit(
             Err(goodbye) => break Some(goodbye),
         };
         if let Err(denial) = permit.check(&ask) {
-            others.push((id, Outcome::BadRequest(denial.to_string())));
+            others.push((id, Outcome::Denied(denial.to_string())));
             continue;
         }
         match ask {

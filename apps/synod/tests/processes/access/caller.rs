@@ -387,7 +387,8 @@ async fn native(connection: &mut Connection, request: &str) -> io::Result<Answer
             continue;
         };
         let text = format!("{message:?}");
-        let is_ok = !["BadRequest", "Refused", "Goodbye"].iter().any(|word| text.contains(word));
+        let is_ok =
+            !["BadRequest", "Denied", "Refused", "Goodbye"].iter().any(|word| text.contains(word));
         let mut answer = Answer::new(is_ok, &text, false);
         match message {
             FromServer::Hello(_) | FromServer::Welcome(_) | FromServer::Members(_) => continue,

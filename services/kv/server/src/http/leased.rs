@@ -57,13 +57,10 @@ impl Gateway {
 }
 
 fn refused_put(reason: Reason) -> Refusal {
-    let is_denial = reason.is_denial();
     match reason {
         // The native protocol has no code for the quota. It is the only reason for which a leader
         // refuses a well-formed and permitted put of one key in this way.
-        Reason::BadRequest(why) if !is_denial => {
-            Refusal::unchanged(StatusCode::INSUFFICIENT_STORAGE, why)
-        }
+        Reason::BadRequest(why) => Refusal::unchanged(StatusCode::INSUFFICIENT_STORAGE, why),
         reason => WriteError::NotDone(reason).into(),
     }
 }

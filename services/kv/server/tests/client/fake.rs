@@ -45,13 +45,16 @@ pub(crate) enum Act {
     /// Points at another server.
     Redirect(String),
     /// Replies "unknown", after executing the request if `done`.
-    Unknown { done: bool },
+    Unknown {
+        done: bool,
+    },
     /// Sends invalid bytes.
     Babble,
     /// Does nothing, and reads nothing from then on.
     Deaf,
     /// Replies that it has not reached the required revision.
     Behind,
+    Deny(&'static str),
 }
 
 /// The "no leader" refusal. A server that always gives it also names no leader in its welcome.
@@ -383,6 +386,7 @@ impl Fake {
                 return false;
             }
             Act::Behind => Outcome::Behind { revision: 0 },
+            Act::Deny(why) => Outcome::Denied(why.into()),
             Act::Silence => return true,
             Act::Refuse(refusal) => Outcome::Refused { refusal, leader: None },
             Act::Redirect(address) => Outcome::Refused {

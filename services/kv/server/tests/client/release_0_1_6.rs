@@ -6,16 +6,16 @@ use synod_client::wire::{
     FromClient, FromServer, HELLO, Opening, write_goodbye, write_operation, write_reply,
     write_welcome,
 };
-use synod_client::{Operator, Options, status_of};
+use synod_client::{OpenError, Operator, Options, Reason, WriteError, operate, status_of};
 use synod_codec::frame;
 use synod_consensus::Change;
 use synod_engine::{ClusterId, FoundingId, NodeId};
 use synod_kv_core::wire::{
-    Affiliation, Ask, Goodbye, Leader, Limits, Operation, Outcome, Request, Welcome,
+    Affiliation, Ask, Goodbye, Leader, Limits, Operation, Outcome, Reply, Request, Welcome,
 };
 use synod_net::hello::Version;
 
-use crate::fake::{Fake, World, kv, promptly};
+use crate::fake::{Act, Fake, World, kv, promptly};
 use crate::wire::buffer;
 
 const OLD: Version = Version::WITHOUT_HELLO;
@@ -63,6 +63,28 @@ fn a_denial_is_the_text_of_a_goodbye_for_malformed_input() {
         assert_eq!(buffer(|out| write_goodbye(OLD, goodbye.clone(), out)), bytes);
         let read = WelcomeReader::default().read(&mut bytes);
         assert_eq!(read, Ok(Some(FromServer::Goodbye(goodbye))));
+    }
+}
+
+#[tokio::test]
+async fn the_denial_of_a_request_is_the_text_of_a_bad_request() {
+    const WHY: &str = "permission denied: x";
+    let reply = Reply { id: 1, outcome: Outcome::Denied(WHY.into()) };
+    let bytes = framed(7, 0, b"\x01\x07\x14permission denied: x");
+    assert_eq!(buffer(|out| write_reply(OLD, &reply, out)), bytes);
+
+    // Only the text of a node without a hello is parsed.
+    for (has_hello, why) in [(false, WHY), (true, "any text")] {
+        let server = Fake::start(&World::default()).await;
+        if !has_hello {
+            server.sends_no_hello();
+        }
+        server.will([], Act::Deny(why));
+        let put = kv(&[&server]).await.put("a", "1").await;
+        assert_eq!(put, Err(WriteError::NotDone(Reason::Denied(why.into()))));
+        let transfer = Operation::Transfer { to: None };
+        let operated = operate(&server.address, &transfer, &Options::default()).await;
+        assert!(operated.as_ref().is_err_and(OpenError::is_lasting_denial), "{operated:?}");
     }
 }
 
