@@ -6,42 +6,9 @@
 //! whichever is shorter.
 
 use crate::keys::Keys;
-use crate::limits::{LONG_WRITE_KEYS, MAX_COMPARED_KEYS};
-use crate::message::{Action, Compare, Entry, Event, Relation, Revision, Target, Txn};
-use crate::txn::check;
-
-/// Estimated time to apply a transaction to the current state.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Cost {
-    /// Less than a millisecond.
-    Low,
-    /// Some milliseconds, up to a few dozen.
-    High,
-    /// The comparisons examine more than [`MAX_COMPARED_KEYS`] keys. Do not propose the
-    /// transaction: once in the log, it is applied at any cost.
-    Excessive,
-}
+use crate::message::{Compare, Entry, Event, Relation, Revision, Target};
 
 impl Keys {
-    /// Estimates the cost of `txn` in the current state.
-    pub(crate) fn cost(&self, txn: &Txn) -> Cost {
-        if check(txn).is_err() {
-            return Cost::Low;
-        }
-        let mut left = MAX_COMPARED_KEYS;
-        let Some(succeeds) = self.compare(&txn.compares, &mut left) else { return Cost::Excessive };
-        let branch = if succeeds { &txn.success } else { &txn.failure };
-        let deleted = branch.iter().filter_map(|action| match action {
-            Action::Delete { keys, .. } => Some(self.within(keys)),
-            Action::Put { .. } | Action::Get { .. } => None,
-        });
-        let looked = MAX_COMPARED_KEYS - left;
-        match looked + deleted.flatten().take(LONG_WRITE_KEYS).count() {
-            ..LONG_WRITE_KEYS => Cost::Low,
-            _ => Cost::High,
-        }
-    }
-
     /// Whether all comparisons hold. `None` if deciding would examine more than `left` keys.
     pub(crate) fn compare(&self, compares: &[Compare], left: &mut usize) -> Option<bool> {
         for compare in compares {

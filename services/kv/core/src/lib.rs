@@ -71,7 +71,6 @@ mod txn;
 mod writes;
 
 pub use clock::{Clock, ClockTimer, encode_command};
-pub use compare::Cost;
 pub use demand::Demand;
 pub use lease_timers::{LeaseRequest, LeaseTimers};
 pub use store::Store;

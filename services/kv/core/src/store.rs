@@ -9,13 +9,12 @@ use synod_consensus::{Index, RestoreError, StateMachine};
 use synod_engine::Without;
 use synod_lifecycle::ClusterState;
 
-use crate::compare::Cost;
 use crate::demand::Demand;
 use crate::history::History;
 use crate::keys::Keys;
 use crate::leases::Moment;
 use crate::limits::{MAX_ANSWER_BYTES, MAX_BRIEF_BYTES, MAX_COMMAND_BYTES, MAX_UNANSWERED};
-use crate::message::{Answer, Command, Event, Query, Rejected, Response, Revision, SessionId, Txn};
+use crate::message::{Answer, Command, Event, Query, Rejected, Response, Revision, SessionId};
 use crate::mvcc::{self, Done, Read, Reply, Settings};
 use crate::reads::Budget;
 use crate::rules::Rules;
@@ -148,11 +147,6 @@ impl Store {
     /// The size of the history, as counted for its limit.
     pub fn history_bytes(&self) -> usize {
         self.keys.history.size_bytes()
-    }
-
-    /// Estimates the cost of applying `txn` to the current keys.
-    pub fn cost(&self, txn: &Txn) -> Cost {
-        self.keys.cost(txn)
     }
 
     /// Replicated time: the sum of all ticks, in milliseconds.

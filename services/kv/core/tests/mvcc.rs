@@ -204,6 +204,11 @@ fn alarms_block_writes_until_they_are_cleared() {
     assert_eq!(errors_after(Configure::RaiseAlarm(1, Alarm::NoSpace)), [no_space, None, None]);
     assert_eq!(errors_after(Configure::ClearAlarm(1, Alarm::NoSpace)), [None; 3]);
     assert_eq!(errors_after(Configure::RaiseAlarm(2, Alarm::Corrupt)), [corrupt, corrupt, None]);
+
+    // A plain write passes every alarm, and old logs must replay with that result.
+    let session = log.open(0);
+    let response = log.write(session, 1, put("k", "plain"));
+    assert_eq!(response, crate::client::stored(log.store.revision()));
 }
 
 #[test]

@@ -4,15 +4,15 @@ use crate::client;
 use crate::client::{Log, bytes, put, stored};
 use synod_codec::encode;
 use synod_engine::Random;
-use synod_kv_core::Cost;
 use synod_kv_core::limits::{
     MAX_CHANGE_BYTES, MAX_COMPARED_KEYS, MAX_KEPT_BYTES, MAX_TXN_ACTIONS, MAX_TXN_ANSWER_BYTES,
     MAX_UNANSWERED, MAX_VALUE_BYTES, MIN_LEASE_MS,
 };
 use synod_kv_core::message::{
-    Action, Compare, Done, Entry, Op, Rejected, Relation, Response, SessionId, Span, Target, Txn,
-    TxnDone, Written,
+    Action, Command, Compare, Done, Entry, Op, Rejected, Relation, Response, SessionId, Span,
+    Target, Txn, TxnDone, Written,
 };
+use synod_kv_core::{encode_command, mvcc, wire};
 
 /// A store in which `a` was set twice and `b` once, and its session.
 fn some_keys() -> (Log, SessionId) {
@@ -196,20 +196,31 @@ fn the_cost_of_a_transaction_is_known_in_advance() {
     }
     let newest = log.store.revision();
     let all = |relation, target| vec![compare(Span::all(), relation, target)];
-    let cost = |compares, success| log.store.cost(&Txn { compares, success, failure: vec![] });
+    let work = |compares, success| {
+        let op = Op::Txn(Txn { compares, success, failure: vec![] });
+        let command = Command::Write { session, number: 1, answered_below: 1, op };
+        log.store.work(&encode_command(&command), MAX_COMPARED_KEYS)
+    };
     // Each key must be examined.
-    assert_eq!(cost(all(Relation::Equal, Target::Value(bytes("v"))), vec![]), Cost::Excessive);
-    assert_eq!(cost(all(Relation::NotEqual, Target::Created(newest)), vec![]), Cost::Excessive);
+    assert_eq!(work(all(Relation::Equal, Target::Value(bytes("v"))), vec![]), None);
+    assert_eq!(work(all(Relation::NotEqual, Target::Created(newest)), vec![]), None);
     // True of all keys that there are; false of the first; unchanged since a moment ago.
-    assert_eq!(cost(all(Relation::Greater, Target::Version(0)), vec![]), Cost::Low);
-    assert_eq!(cost(all(Relation::Less, Target::Version(1)), vec![]), Cost::Low);
-    assert_eq!(cost(all(Relation::Less, Target::Modified(newest - 9)), vec![]), Cost::Low);
-    assert_eq!(cost(all(Relation::Less, Target::Created(newest + 1)), vec![]), Cost::Low);
+    assert_eq!(work(all(Relation::Greater, Target::Version(0)), vec![]), Some(0));
+    assert_eq!(work(all(Relation::Less, Target::Version(1)), vec![]), Some(0));
+    assert_eq!(work(all(Relation::Less, Target::Modified(newest - 9)), vec![]), Some(1));
+    assert_eq!(work(all(Relation::Less, Target::Created(newest + 1)), vec![]), Some(0));
     let some = compare(Span::prefix("k00"), Relation::Equal, Target::Version(1));
-    assert_eq!(cost(vec![some.clone()], vec![]), Cost::High);
-    assert_eq!(cost(vec![some; 11], vec![]), Cost::Excessive, "together they are too many");
-    assert_eq!(cost(vec![], vec![delete(Span::prefix("k00"), false)]), Cost::High);
-    assert_eq!(cost(vec![], vec![delete(Span::prefix("k0000"), false)]), Cost::Low);
+    assert_eq!(work(vec![some.clone()], vec![]), Some(9_999));
+    assert_eq!(work(vec![some; 11], vec![]), None, "together they are too many");
+    // A deleted key counts ten times.
+    assert_eq!(work(vec![], vec![delete(Span::prefix("k00"), false)]), Some(99_990));
+    assert_eq!(work(vec![], vec![delete(Span::prefix("k0000"), false)]), Some(990));
+
+    // A transaction of `mvcc` examines each key, even for a comparison that is true of all.
+    let target = mvcc::Target::Version(0);
+    let compares = vec![mvcc::Compare { keys: Span::all(), relation: Relation::Greater, target }];
+    let write = mvcc::Write::Txn(mvcc::Txn { compares, ..mvcc::Txn::default() });
+    assert_eq!(log.store.work(&wire::encode_write(&write), MAX_COMPARED_KEYS), None);
 }
 
 #[test]
@@ -343,9 +354,6 @@ fn large_answers_fill_the_window_of_a_session_and_the_lowest_command_opens_it_ag
     let mut command = Vec::new();
     let (number, answered_below) = (10, 10);
     let op = Op::Txn(read());
-    encode(
-        &synod_kv_core::message::Command::Write { session, number, answered_below, op },
-        &mut command,
-    );
+    encode(&Command::Write { session, number, answered_below, op }, &mut command);
     assert!(matches!(log.apply_bytes(&command), Response::Written(Written::Txn(_))));
 }
