@@ -10,7 +10,6 @@
 //! | `sent N` | a call has left with N rumors |
 //! | `removed N` | the node has stopped spreading N more rumors |
 
-use std::convert::Infallible;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::mpsc;
 use std::time::Duration;
@@ -18,7 +17,7 @@ use std::{io, thread};
 
 use synod_cli::exit::{Failure, Result};
 use synod_cli::outln;
-use synod_engine::{Engine, Input, Instant, NoRecord, NodeId, Position, Random, TaskId, Token};
+use synod_engine::{Engine, Input, Instant, NodeId, Random, Token};
 use synod_gossip::{Config, Direction, Event, Gossip, Message, Request, Stop};
 use synod_runtime::host::{Host, Outlets};
 
@@ -109,14 +108,4 @@ impl Outlets<Gossip> for Network<'_> {
             Event::Refused { .. } | Event::Forgot(_) => outln!("{event}"),
         }
     }
-
-    fn persist(&mut self, _: Position, record: NoRecord) {
-        match record {}
-    }
-
-    fn start(&mut self, _: TaskId, task: Infallible) {
-        match task {}
-    }
-
-    fn abort(&mut self, _: TaskId) {}
 }

@@ -96,8 +96,6 @@ impl Outlets<Raft> for Memory {
         }
     }
 
-    fn abort(&mut self, _: TaskId) {}
-
     fn emit(&mut self, event: Event) {
         match event {
             Event::Committed { batch, own } => {

@@ -25,7 +25,9 @@ use crate::host::timers::Timers;
 /// Performs an engine's effects. Calls come in the order in which the effects must happen.
 pub trait Outlets<E: Engine> {
     /// Append a record to the log. `position` counts the records of this run.
-    fn persist(&mut self, position: Position, record: E::Record);
+    fn persist(&mut self, _position: Position, record: E::Record) {
+        unreachable!("the outlets of an engine with records store them, but not {record:?}");
+    }
     /// Send to a peer, never to oneself.
     fn send(&mut self, to: NodeId, message: E::Message);
     /// Send to all `others`. An implementation that can broadcast may override this to avoid
@@ -34,9 +36,11 @@ pub trait Outlets<E: Engine> {
         others.iter().for_each(|other| self.send(*other, message.clone()));
     }
     /// Start a task.
-    fn start(&mut self, id: TaskId, task: E::Task);
+    fn start(&mut self, id: TaskId, task: E::Task) {
+        unreachable!("the outlets of an engine with tasks start them, but not {id}: {task:?}");
+    }
     /// Abort a task, if it was started and still runs.
-    fn abort(&mut self, id: TaskId);
+    fn abort(&mut self, _: TaskId) {}
     /// Deliver an event to the local user.
     fn emit(&mut self, event: E::Event);
     /// Observe a message that the engine is about to receive from itself. No action is required.

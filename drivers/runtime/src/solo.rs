@@ -1,19 +1,18 @@
 //! Runs a single engine over UDP, without a replicated log or a state machine. To run one beside
 //! logs in the same node, see [`AnySeed::engine`](crate::AnySeed::engine).
 //!
-//! [`start`] creates a [`Node`] from a directory, an engine and a [`User`], which receives events.
-//! [`Node::request`] sends requests. [`Peers`] resolves the other nodes, and with [`start_at`] the
-//! node follows their names.
+//! [`start_at`] creates a [`Node`] from a directory, an engine and a [`User`], which receives events.
+//! [`Node::request`] sends requests. [`Peers`] resolves the other nodes, whose names the node follows.
 //!
 //! ```text
-//!   requests ──▶ mail ─┐                ┌──▶ journal ──▶ sync thread ──▶ the log
+//!   requests ─▶ queue ─┐                ┌──▶ journal ──▶ sync thread ──▶ the log
 //!   disk     ──▶ mail ─┼─▶ core: engine ┼──▶ UDP ──▶ peers
 //!   UDP ───────────────┘   (one task)   └──▶ the user: events, and what is seen on the way
 //! ```
 //!
 //! * The **core** (`core`) takes pending input, steps the engine and performs its effects.
 //!   Held effects wait until earlier records are durable. The core never blocks, and uses
-//!   the same [`Host`](crate::host::Host) as replicated logs.
+//!   the same [`Host`](crate::host::Host) as replicated logs. Its loop is that of [`crate::udp`].
 //! * The **sync thread** (shared code with the runtime) makes records durable in batches.
 //! * A **datagram** (`datagram`) is one frame with a checksum. Anything else, and datagrams
 //!   for another node or cluster, are dropped and counted ([`Counts`]).
@@ -45,6 +44,6 @@ mod user;
 pub use config::{Config, Limits};
 pub use counts::Counts;
 pub use mail::Busy;
-pub use node::{Node, start, start_at};
+pub use node::{Node, start_at};
 pub use peers::{BadPeers, Peers};
 pub use user::{Sight, User};

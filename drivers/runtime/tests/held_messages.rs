@@ -24,8 +24,6 @@ impl Outlets<Raft> for Wire {
 
     fn start(&mut self, _: TaskId, _: Task) {}
 
-    fn abort(&mut self, _: TaskId) {}
-
     fn emit(&mut self, _: Event) {}
 }
 

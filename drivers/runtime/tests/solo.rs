@@ -14,8 +14,8 @@ use synod_engine::{ClusterId, Incarnation, NodeId, Token};
 use synod_gossip::{self as gossip, Gossip};
 use synod_paxos::Ballot;
 use synod_paxos::basic::{self, Event, Message, Paxos, Record, Request};
-use synod_runtime::solo::{Busy, Config, Counts, Node, Sight, User, start};
-use synod_runtime::{StartError, StopReason};
+use synod_runtime::solo::{Busy, Config, Counts, Node, Sight, User, start_at};
+use synod_runtime::{Endpoints, StartError, StopReason};
 
 const CLUSTER: ClusterId = ClusterId(7);
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -54,7 +54,15 @@ impl Member {
         nodes.push(config.node);
         let mut engine = basic::Config::new(config.node, nodes);
         engine.ask_ms = 200;
-        Ok(Self { node: start::<Paxos, _>(config, |_| engine, Recorder(sender))?, observed })
+        Ok(Self {
+            node: start_at::<Paxos, _>(
+                config,
+                &Endpoints::default(),
+                |_| engine,
+                Recorder(sender),
+            )?,
+            observed,
+        })
     }
 
     fn ask(&self, token: u64, value: &'static str) {
@@ -384,7 +392,11 @@ fn an_engine_without_records_runs_as_well() {
         let mut engine = gossip::Config::new(NodeId(id), config.peers.keys().copied());
         (engine.round_ms, engine.stop) = (10, gossip::Stop::Counter(20));
         let (sender, observed) = channel();
-        (start::<Gossip, _>(&config, |_| engine, Listener(sender)).unwrap(), observed)
+        (
+            start_at::<Gossip, _>(&config, &Endpoints::default(), |_| engine, Listener(sender))
+                .unwrap(),
+            observed,
+        )
     };
     let nodes = [1, 2, 3, 4, 5].map(begin);
     nodes[0].0.request(Token(1), gossip::Request::Start("news".into())).unwrap();

@@ -298,8 +298,6 @@ impl<E: HostedWorker, U: User<E>> Outlets<E> for Out<'_, '_, U> {
         self.user.start_task(id, task);
     }
 
-    fn abort(&mut self, _: TaskId) {}
-
     fn emit(&mut self, event: E::Event) {
         self.user.told(event);
     }

@@ -53,8 +53,6 @@ pub struct Limits {
     pub max_datagram_bytes: usize,
     /// Maximum number of requests waiting for the core. Further requests are refused.
     pub max_queued_requests: usize,
-    /// Maximum number of datagrams handled per turn, so that other inputs are not delayed for long.
-    pub max_inputs_per_turn: usize,
     /// Maximum bytes of records that are not yet durable. Beyond this limit, datagrams are dropped
     /// and requests wait.
     pub max_undurable_bytes: usize,
@@ -72,7 +70,6 @@ impl Default for Limits {
         Self {
             max_datagram_bytes: 1_400,
             max_queued_requests: 1_024,
-            max_inputs_per_turn: 256,
             max_undurable_bytes: 256 << 10,
             max_held: 10_000,
             log_segment_bytes: 1 << 20,

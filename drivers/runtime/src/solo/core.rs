@@ -1,32 +1,32 @@
-//! The core of a solo node. In each turn it takes the pending input, steps the engine, and
-//! dispatches its effects. It is one task on its own thread and never blocks.
+//! The core of a solo node: a [`Member`] with a disk, which checks the identity of its peers. It is
+//! one task on its own thread and never blocks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod_engine::{
-    Class, ClusterId, Engine, GroupId, Incarnation, Input, Instant, Message as _, NodeId, Position,
-    TaskId,
+    Class, Engine, GroupId, Incarnation, Input, Instant, Message as _, NodeId, Position,
 };
-use tokio::time::{sleep_until, timeout};
+use synod_io::sync::lock;
+use tokio::sync::mpsc::Receiver;
 use tracing::{debug, warn};
 
+use crate::Identity;
 use crate::api::bounds::HostedEngine;
 use crate::clock::Clock;
 use crate::core::inbox::Stop;
 use crate::host::{Host, Outlets};
-use crate::solo::counts::Counters;
-use crate::solo::datagram::{self, Content, Envelope};
-use crate::solo::mail::{Mail, Waiting};
-use crate::solo::{Limits, Sight, User};
+use crate::solo::datagram::Envelope;
+use crate::solo::mail::{Asked, Mail, Waiting};
+use crate::solo::{Counts, Limits, Sight, User};
 use crate::storage::known_peers::{KnownPeers, PeerMatch};
 use crate::storage::sync::{Journal, Refused};
 use crate::transport::handshake::EXCLUDED;
-use crate::udp::Sockets;
+use crate::udp::{self, Content, Framing, Member, Sockets, Source};
 
 /// Timeout of a graceful stop for syncing the disk.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,11 +37,6 @@ const SHARE_EVERY: Duration = Duration::from_secs(1);
 /// Maximum messages of a new peer that wait until it is recorded. Further ones are dropped.
 const MAX_MEETING_MESSAGES: usize = 64;
 
-/// Sleep time when no timer is set.
-const IDLE: Duration = Duration::from_secs(3600);
-
-type Decoded<E> = (Envelope, Content<<E as Engine>::Message>);
-
 /// The task that steps the engine and dispatches its effects.
 pub(crate) struct Core<E: HostedEngine, U> {
     pub(crate) host: Host<E>,
@@ -51,36 +46,28 @@ pub(crate) struct Core<E: HostedEngine, U> {
     pub(crate) meeting: BTreeMap<NodeId, (Incarnation, Vec<E::Message>)>,
     /// Peers whose incarnation mismatch was already logged.
     pub(crate) strange: BTreeSet<NodeId>,
-    pub(crate) mail: Arc<Mail<E>>,
     pub(crate) limits: Limits,
-    pub(crate) clock: Clock,
+    /// During a graceful stop: the position that must become durable, and the deadline for that.
+    pub(crate) stopping: Option<(Position, Instant)>,
+    /// The counts at the end of the last turn.
+    pub(crate) published: Arc<Mutex<Counts>>,
     /// Input taken from `mail` and not yet handled.
     pub(crate) waiting: Waiting<E>,
-    /// The datagrams of this turn with their sources; `None` for garbage.
-    pub(crate) received: Vec<(SocketAddr, Option<Decoded<E>>)>,
 }
 
 /// The destination of the engine's effects.
 pub(crate) struct Out<E: HostedEngine, U> {
-    pub(crate) me: Me,
+    pub(crate) me: Identity,
     pub(crate) user: U,
     pub(crate) journal: Journal,
     pub(crate) sockets: Sockets,
     /// The number that is shared with peers.
     pub(crate) maximum: Option<Arc<AtomicU64>>,
     pub(crate) peers: BTreeMap<NodeId, Peer>,
-    pub(crate) max_datagram_bytes: usize,
-    pub(crate) counters: Arc<Counters>,
+    pub(crate) framing: Framing,
+    pub(crate) counts: Counts,
     pub(crate) bytes: Vec<u8>,
     pub(crate) mail: Arc<Mail<E>>,
-}
-
-/// This node's identity.
-#[derive(Clone, Copy)]
-pub(crate) struct Me {
-    pub(crate) cluster: ClusterId,
-    pub(crate) node: NodeId,
-    pub(crate) incarnation: Incarnation,
 }
 
 /// Another member.
@@ -123,52 +110,29 @@ impl Peer {
     }
 }
 
-/// The verdict on a received datagram.
-enum Datagram<M> {
-    Heard(NodeId, M),
-    /// The first message from a peer.
-    New(NodeId, Incarnation, M),
-    /// A peer's shared number.
-    Maximum(u64),
-    Garbage,
-    /// The sender knew this node by another incarnation.
-    Refusing(NodeId),
-    /// This node knew the sender by another incarnation.
-    Replaced(NodeId),
-}
+impl<E: HostedEngine, U: User<E>> Member for Core<E, U> {
+    type Datagram = Option<(Envelope, Content<E::Message, u64>)>;
+    type Request = Asked<E>;
 
-impl<E: HostedEngine, U: User<E>> Core<E, U> {
-    /// Runs until the node stops, and returns the reason.
-    pub(crate) async fn run(mut self) -> Stop {
-        self.host.step(self.clock.now(), Input::Start);
-        loop {
-            let more = self.turn();
-            match self.waiting.stop.take() {
-                Some(Stop::Gracefully) => return self.finish().await,
-                Some(stop) => return stop,
-                None => {}
-            }
-            if more {
-                tokio::task::yield_now().await;
-                continue;
-            }
-            let deadline = self.host.deadline().unwrap_or(self.clock.now() + IDLE);
-            tokio::select! {
-                biased;
-                () = self.mail.wake.notified() => {}
-                () = sleep_until(self.clock.at(deadline)) => {}
-                readable = self.out.sockets.readable(), if !self.is_flooded() => {
-                    if let Err(error) = readable {
-                        return Stop::Fatal(format!("the socket is gone: {error}"));
-                    }
-                }
-            }
-        }
+    fn sockets(&mut self) -> &mut Sockets {
+        &mut self.out.sockets
     }
 
-    /// Handles pending input and performs its effects. Returns whether more input may be pending.
-    fn turn(&mut self) -> bool {
-        self.mail.take(&mut self.waiting);
+    fn takes_datagrams(&self) -> bool {
+        !self.is_flooded() && self.stopping.is_none()
+    }
+
+    fn takes_requests(&self) -> bool {
+        self.takes_datagrams()
+    }
+
+    fn woken(&self) -> impl Future<Output = ()> + Send + use<E, U> {
+        let mail = self.out.mail.clone();
+        async move { mail.wake.notified().await }
+    }
+
+    fn begin_turn(&mut self, now: Instant) {
+        self.out.mail.take(&mut self.waiting);
         for (node, addresses) in std::mem::take(&mut self.waiting.resolved) {
             match self.out.peers.get_mut(&node) {
                 Some(peer) => peer.resolved(addresses),
@@ -177,22 +141,113 @@ impl<E: HostedEngine, U: User<E>> Core<E, U> {
             }
         }
 
-        let now = self.clock.now();
         self.host.durable(now, self.waiting.durable, &mut self.out);
+        if self.stopping.is_some() {
+            return;
+        }
         self.host.fire(now, &mut self.out);
         for from in std::mem::take(&mut self.waiting.met) {
             let (_, messages) = self.meeting.remove(&from).expect("a peer is recorded once");
-            self.out.met(from, self.known_peers.first(from));
+            if let Some(peer) = self.out.peers.get_mut(&from) {
+                peer.met = self.known_peers.first(from);
+            }
             for message in messages {
-                self.receive(now, from, message);
+                self.deliver(now, from, message);
             }
         }
-        let more_requests = self.take_requests(now);
-        let more_datagrams = self.take_datagrams(now);
+
+        // Datagrams are dropped while the disk stays behind. Reading a plain socket never fails.
+        if self.is_flooded() {
+            self.out.sockets.receive(|_, _| self.out.counts.dropped += 1).ok();
+        }
+    }
+
+    fn receive(&mut self, now: Instant, source: Source, datagram: Self::Datagram) {
+        if self.is_flooded() {
+            self.out.counts.dropped += 1;
+            return;
+        }
+        let me = &self.out.me;
+        let Some((Envelope { cluster, from, incarnation, to, met }, content)) = datagram else {
+            self.out.counts.garbage += 1;
+            return;
+        };
+        let is_for_me = cluster == me.cluster && to == me.node;
+        let (Some(peer), true) = (self.out.peers.get_mut(&from), is_for_me) else {
+            self.out.counts.garbage += 1;
+            return;
+        };
+
+        // The sender knew this node by another incarnation.
+        if met.is_some_and(|met| met != me.incarnation) {
+            if self.out.user.stops_when_refused() {
+                let why = format!("refused by node {}: {EXCLUDED}", from.0);
+                return self.out.mail.stop(Stop::Damaged(why));
+            }
+            return self.ignore(from, EXCLUDED);
+        }
+        if peer.met.is_some_and(|met| met != incarnation) {
+            let why = "its directory was emptied or replaced, so its messages are ignored";
+            return self.ignore(from, why);
+        }
+
+        match content {
+            Content::Notice(theirs) => {
+                if let Some(maximum) = &self.out.maximum {
+                    maximum.fetch_max(theirs, Ordering::Relaxed);
+                }
+            }
+            Content::Message(message) => {
+                peer.seen(source.address);
+                if peer.met.is_some() {
+                    return self.deliver(now, from, message);
+                }
+                // The engine may never send this peer a message for the number to go with.
+                self.out.share_maximum(from);
+                self.meet(from, incarnation, message);
+            }
+        }
+    }
+
+    fn request(&mut self, now: Instant, asked: Asked<E>) {
+        self.host.step(now, asked.into_input());
+    }
+
+    fn end_turn(&mut self, now: Instant) -> ControlFlow<(), Option<Instant>> {
         self.host.flush(now, &mut self.out);
         self.out.journal.hand_over();
-        self.out.user.settled(now, &self.host);
-        more_requests || more_datagrams
+        *lock(&self.published) = self.out.counts;
+        if self.stopping.is_none() {
+            self.out.user.settled(now, &self.host);
+        }
+
+        match self.waiting.stop {
+            None => ControlFlow::Continue(self.host.deadline()),
+            // Only disk progress is handled from now on, until the held messages are sent.
+            Some(Stop::Gracefully) => {
+                let (target, deadline) =
+                    *self.stopping.get_or_insert((self.host.persisted(), now + STOP_TIMEOUT));
+                if self.waiting.durable >= target || now >= deadline {
+                    return ControlFlow::Break(());
+                }
+                ControlFlow::Continue(Some(deadline))
+            }
+            Some(Stop::Abruptly | Stop::Damaged(_) | Stop::Fatal(_)) => ControlFlow::Break(()),
+        }
+    }
+}
+
+impl<E: HostedEngine, U: User<E>> Core<E, U> {
+    /// Runs until the node stops, and returns the reason.
+    pub(crate) async fn run(mut self, mut requests: Receiver<Asked<E>>) -> Stop {
+        let clock = Clock::start();
+        let framing = self.out.framing;
+        let decode = |bytes: &[u8]| framing.read(bytes);
+        self.host.step(clock.now(), Input::Start);
+        match udp::run(&mut self, clock, &mut requests, decode).await {
+            Ok(()) => self.waiting.stop.unwrap_or(Stop::Abruptly),
+            Err(error) => Stop::Fatal(format!("the socket is gone: {error}")),
+        }
     }
 
     /// Whether more waits for the disk than may.
@@ -201,94 +256,16 @@ impl<E: HostedEngine, U: User<E>> Core<E, U> {
             || self.host.held() > self.limits.max_held
     }
 
-    fn take_requests(&mut self, now: Instant) -> bool {
-        for _ in 0..self.limits.max_inputs_per_turn {
-            if self.is_flooded() {
-                return false;
-            }
-            let input = match self.waiting.requests.pop_front() {
-                None => return false,
-                Some(asked) => asked.into_input(),
-            };
-            self.host.step(now, input);
-        }
-        !self.waiting.requests.is_empty()
-    }
-
-    fn take_datagrams(&mut self, now: Instant) -> bool {
-        let mut received = std::mem::take(&mut self.received);
-        let more = self.out.sockets.receive(self.limits.max_inputs_per_turn, |source, bytes| {
-            received.push((source, datagram::read(bytes, self.limits.max_datagram_bytes)));
-        });
-        for (source, decoded) in received.drain(..) {
-            if self.is_flooded() {
-                self.out.counters.dropped.add();
-                continue;
-            }
-            match self.classify(decoded) {
-                Datagram::Heard(from, message) => {
-                    self.out.seen(from, source);
-                    self.receive(now, from, message);
-                }
-                Datagram::New(from, incarnation, message) => {
-                    self.out.seen(from, source);
-                    // The engine may never send this peer a message for the number to go with.
-                    self.out.share_maximum(from);
-                    self.meet(from, incarnation, message);
-                }
-                Datagram::Garbage => self.out.counters.garbage.add(),
-                Datagram::Maximum(theirs) => {
-                    if let Some(maximum) = &self.out.maximum {
-                        maximum.fetch_max(theirs, Ordering::Relaxed);
-                    }
-                }
-                Datagram::Refusing(from) if self.out.user.stops_when_refused() => {
-                    self.mail
-                        .stop(Stop::Damaged(format!("refused by node {}: {EXCLUDED}", from.0)));
-                    return false;
-                }
-                Datagram::Refusing(from) => self.ignore(from, EXCLUDED),
-                Datagram::Replaced(from) => {
-                    let why = "its directory was emptied or replaced, so its messages are ignored";
-                    self.ignore(from, why);
-                }
-            }
-        }
-        self.received = received;
-        more
-    }
-
     /// Counts a datagram whose incarnations do not match, and logs the first one of each peer.
     fn ignore(&mut self, from: NodeId, why: &str) {
-        self.out.counters.strange.add();
+        self.out.counts.strange += 1;
         if self.strange.insert(from) {
             warn!(%from, "{why}");
         }
     }
 
-    fn classify(&self, decoded: Option<Decoded<E>>) -> Datagram<E::Message> {
-        let Some((envelope, content)) = decoded else { return Datagram::Garbage };
-        let Envelope { cluster, from, incarnation, to, met } = envelope;
-        let me = &self.out.me;
-        let Some(peer) = self.out.peers.get(&from) else { return Datagram::Garbage };
-        if cluster != me.cluster || to != me.node {
-            return Datagram::Garbage;
-        }
-        if met.is_some_and(|met| met != me.incarnation) {
-            return Datagram::Refusing(from);
-        }
-        if peer.met.is_some_and(|met| met != incarnation) {
-            return Datagram::Replaced(from);
-        }
-        match content {
-            Content::Maximum(maximum) => Datagram::Maximum(maximum),
-            Content::Message(message) if peer.met.is_some() => Datagram::Heard(from, message),
-            Content::Message(message) => Datagram::New(from, incarnation, message),
-        }
-    }
-
-    fn receive(&mut self, now: Instant, from: NodeId, message: E::Message) {
-        self.out.counters.received.add();
+    fn deliver(&mut self, now: Instant, from: NodeId, message: E::Message) {
+        self.out.counts.received += 1;
         self.out.user.saw(Sight::Heard { from, message: &message });
         self.host.step(now, Input::Message { from, message });
     }
@@ -298,14 +275,15 @@ impl<E: HostedEngine, U: User<E>> Core<E, U> {
     fn meet(&mut self, from: NodeId, incarnation: Incarnation, message: E::Message) {
         if let Some((recorded, messages)) = self.meeting.get_mut(&from) {
             if *recorded != incarnation || messages.len() >= MAX_MEETING_MESSAGES {
-                return self.out.counters.dropped.add();
+                self.out.counts.dropped += 1;
+                return;
             }
             return messages.push(message);
         }
         self.meeting.insert(from, (incarnation, vec![message]));
 
         let known_peers = self.known_peers.clone();
-        let mail = self.mail.clone();
+        let mail = self.out.mail.clone();
         synod_io::task::spawn_blocking(move || match known_peers.meet(from, incarnation) {
             Ok(PeerMatch::Known) => mail.put(|waiting| waiting.met.push(from)),
             Ok(PeerMatch::Replaced { .. }) => {}
@@ -315,58 +293,25 @@ impl<E: HostedEngine, U: User<E>> Core<E, U> {
             }
         });
     }
-
-    /// Handles only disk progress, until pending records are durable and held messages are sent.
-    async fn finish(&mut self) -> Stop {
-        let target = self.host.persisted();
-        let finish = async {
-            loop {
-                self.mail.take(&mut self.waiting);
-                let now = self.clock.now();
-                self.host.durable(now, self.waiting.durable, &mut self.out);
-                self.host.flush(now, &mut self.out);
-                self.out.journal.hand_over();
-                match self.waiting.stop.take() {
-                    None | Some(Stop::Gracefully) => {}
-                    Some(stop) => return stop,
-                }
-                if self.waiting.durable >= target {
-                    return Stop::Gracefully;
-                }
-                self.mail.wake.notified().await;
-            }
-        };
-        timeout(STOP_TIMEOUT, finish).await.unwrap_or(Stop::Gracefully)
-    }
 }
 
 impl<E: HostedEngine, U> Out<E, U> {
-    fn met(&mut self, peer: NodeId, incarnation: Option<Incarnation>) {
-        if let Some(peer) = self.peers.get_mut(&peer) {
-            peer.met = incarnation;
-        }
-    }
-
-    fn seen(&mut self, peer: NodeId, source: SocketAddr) {
-        if let Some(peer) = self.peers.get_mut(&peer) {
-            peer.seen(source);
-        }
-    }
-
     /// Sends the shared number to a peer, unless it is 0 or was sent recently.
     fn share_maximum(&mut self, to: NodeId) {
         let maximum = self.maximum.as_ref().map_or(0, |maximum| maximum.load(Ordering::Relaxed));
-        let Some(peer) = self.peers.get_mut(&to).filter(|_| maximum > 0) else { return };
+        if maximum == 0 {
+            return;
+        }
+        let Some(peer) = self.peers.get_mut(&to) else { return };
 
         // A peer that was not met yet may have been down when the number was last sent.
         let is_recent = peer.shared_at.is_some_and(|at| at.elapsed() < SHARE_EVERY);
         if is_recent && peer.met.is_some() {
             return;
         }
-        let Me { cluster, node, incarnation } = self.me;
+        let Identity { cluster, node, incarnation, .. } = self.me;
         let envelope = Envelope { cluster, from: node, incarnation, to, met: peer.met };
-        datagram::write_maximum(&envelope, maximum, &mut self.bytes);
-        if peer.send(&mut self.sockets, &self.bytes) {
+        if peer.send(&mut self.sockets, &self.framing.notice(&envelope, &maximum)) {
             peer.shared_at = Some(std::time::Instant::now());
         }
     }
@@ -395,27 +340,17 @@ impl<E: HostedEngine, U: User<E>> Outlets<E> for Out<E, U> {
         let Some(peer) = self.peers.get(&to) else {
             return debug!(%to, "the peer has no known address");
         };
-        let Me { cluster, node, incarnation } = self.me;
+        let Identity { cluster, node, incarnation, .. } = self.me;
         let envelope = Envelope { cluster, from: node, incarnation, to, met: peer.met };
-        let max_bytes = self.max_datagram_bytes;
-        if !datagram::write(&envelope, &message, max_bytes, &mut self.bytes) {
-            warn!(%to, "a message is longer than {max_bytes} bytes and cannot be sent");
-            return self.counters.unsent.add();
+        if !self.framing.write(&envelope, &message, &mut self.bytes) {
+            warn!(%to, "a message is longer than {} bytes and cannot be sent", self.framing.max_bytes);
+            return;
         }
         // Delivery is not guaranteed anyway.
         if peer.send(&mut self.sockets, &self.bytes) {
-            self.counters.sent.add();
             self.user.saw(Sight::Said { to, message: &message });
-        } else {
-            self.counters.unsent.add();
         }
     }
-
-    fn start(&mut self, _: TaskId, task: Infallible) {
-        match task {}
-    }
-
-    fn abort(&mut self, _: TaskId) {}
 
     fn emit(&mut self, event: <E as Engine>::Event) {
         self.user.told(event);

@@ -1,5 +1,5 @@
-//! The core's input from other threads: requests, disk progress, stop requests, and the first
-//! messages of new peers.
+//! The core's input from other threads: disk progress, stop requests, and news of peers. The
+//! requests of an engine that runs beside logs wait here too.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;

@@ -1,33 +1,32 @@
-//! A running solo node, which [`start`] creates from a configuration, an engine and its user.
+//! A running solo node, which [`start_at`] creates from a configuration, an engine and its user.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::UdpSocket;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
+use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use synod_engine::{GroupId, NodeId, Random, Token};
 use synod_io::file::create_dir_durably;
 use synod_wal::{Log, Preparation};
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
 use crate::api::bounds::HostedEngine;
-use crate::clock::Clock;
 use crate::core::inbox::Stop;
 use crate::host::Host;
-use crate::solo::core::{Core, Me, Out, Peer};
-use crate::solo::counts::{Counters, Counts};
+use crate::solo::core::{Core, Out, Peer};
 use crate::solo::mail::{Asked, Busy, Mail, Waiting};
-use crate::solo::{Config, User, lookups};
+use crate::solo::{Config, Counts, User, datagram, lookups};
 use crate::startup::threads::{run_core, spawn};
 use crate::storage::directory::Home;
 use crate::storage::known_peers::KnownPeers;
 use crate::storage::sync::{self, Journal, SyncReport};
-use crate::udp::Sockets;
+use crate::udp::{Socket, Sockets};
 use crate::{Endpoints, Identity, Lock, StartError, StopReason};
 
 /// Interval between checks that the directory still exists.
@@ -39,8 +38,8 @@ const ENGINE: &str = "solo";
 /// A running node. Dropped without [`shutdown`](Self::shutdown) it stops as if it were killed.
 pub struct Node<E: HostedEngine> {
     identity: Identity,
-    address: SocketAddr,
-    counters: Arc<Counters>,
+    counts: Arc<Mutex<Counts>>,
+    requests: tokio::sync::mpsc::Sender<Asked<E>>,
     mail: Arc<Mail<E>>,
     stopped: watch::Receiver<Option<StopReason>>,
     thread: Option<JoinHandle<()>>,
@@ -49,17 +48,7 @@ pub struct Node<E: HostedEngine> {
 /// Starts a node: binds its port, locks and checks its directory, replays its log into the engine, and
 /// runs. All rules of the engine are kept.
 ///
-/// # Errors
-/// [`StartError`]; nothing that was acknowledged is lost.
-pub fn start<E: HostedEngine, U: User<E>>(
-    config: &Config,
-    engine: impl FnOnce(&Identity) -> E::Config,
-    user: U,
-) -> Result<Node<E>, StartError> {
-    start_at(config, &Endpoints::default(), engine, user)
-}
-
-/// Like [`start`], for a [fixed group](Endpoints::fixed_group) whose members may have host names.
+/// The members of a [fixed group](Endpoints::fixed_group) may have host names.
 /// The node listens on all addresses of its own name, and resolves all names again every second.
 ///
 /// # Errors
@@ -74,45 +63,44 @@ pub fn start_at<E: HostedEngine, U: User<E>>(
     let sockets = bind(config, endpoints)?;
     let lock = Lock::take(&config.dir)?;
     let mut identity = lock.identity(config.cluster, config.node, Some(ENGINE), false)?;
-    let address = sockets[0].local_addr().map_err(io)?;
     let (engine, log) = replay::<E>(config, engine(&identity))?;
     lock.log_begun(&mut identity)?;
     let runtime = synod_io::task::runtime().map_err(io)?;
-    let mail = Arc::new(Mail::new(config.limits.max_queued_requests));
+    let (requests, queue) = tokio::sync::mpsc::channel(config.limits.max_queued_requests.max(1));
+    let mail = Arc::new(Mail::new(0));
     let sockets = {
         let _guard = runtime.enter();
         lookups::start(config.node, endpoints, &mail);
-        Sockets::new(sockets, endpoints.key.clone(), "solo").map_err(io)?
+        let sockets = sockets.into_iter().map(Socket::plain).collect::<io::Result<_>>();
+        Sockets::new(sockets.map_err(io)?, None, endpoints.key.clone(), "solo").map_err(io)?
     };
-    let counters = Arc::new(Counters::default());
+    let counts = Arc::new(Mutex::default());
     let known_peers = Arc::new(KnownPeers::new(config.dir.clone(), identity.clone()));
     let peers = peers(config, &known_peers);
     let random = Random::new(synod_io::random::u64());
     let journal = Journal::new(log.batch(), vec![log.batch(), log.batch()]);
     let handover = journal.handover();
-    let me = Me { cluster: config.cluster, node: config.node, incarnation: identity.incarnation };
     let core = Core {
         host: Host::new(config.node, peers.keys().copied().collect(), engine, random),
         out: Out {
-            me,
+            me: identity.clone(),
             user,
             journal,
             sockets,
             maximum: endpoints.maximum.clone(),
             peers,
-            max_datagram_bytes: config.limits.max_datagram_bytes,
-            counters: counters.clone(),
+            framing: datagram::framing(config.limits.max_datagram_bytes),
+            counts: Counts::default(),
             bytes: Vec::new(),
             mail: mail.clone(),
         },
         known_peers: known_peers.clone(),
         meeting: BTreeMap::new(),
         strange: BTreeSet::new(),
-        mail: mail.clone(),
         limits: config.limits.clone(),
-        clock: Clock::start(),
+        stopping: None,
+        published: counts.clone(),
         waiting: Waiting::default(),
-        received: Vec::new(),
     };
     let (stop_reason, stopped) = watch::channel(None);
     let sync = spawn("synod-sync", {
@@ -124,7 +112,7 @@ pub fn start_at<E: HostedEngine, U: User<E>>(
     let sync = sync.map_err(io)?;
     let (unwatch, watch) = watch_home(&config.dir, &mail).map_err(io)?;
     let thread = spawn("synod-solo", move || {
-        let stop = run_core(&runtime, Box::pin(core.run()));
+        let stop = run_core(&runtime, Box::pin(core.run(queue)));
         runtime.shutdown_background();
         // Stop all writers before the directory is unlocked.
         known_peers.close();
@@ -140,7 +128,8 @@ pub fn start_at<E: HostedEngine, U: User<E>>(
         }
         stop_reason.send_replace(Some(stop.into()));
     });
-    Ok(Node { identity, address, counters, mail, stopped, thread: Some(thread.map_err(io)?) })
+    let thread = Some(thread.map_err(io)?);
+    Ok(Node { identity, counts, requests, mail, stopped, thread })
 }
 
 /// Opens the node's sockets. Without a key, only `insecure` allows addresses beyond loopback.
@@ -225,7 +214,7 @@ impl<E: HostedEngine> Node<E> {
     /// # Errors
     /// [`Busy`], if too many requests wait; nothing was changed.
     pub fn request(&self, token: Token, request: E::Request) -> Result<(), Busy> {
-        self.mail.ask(Asked::Request(token, request))
+        self.ask(Asked::Request(token, request))
     }
 
     /// Cancels the request with this token.
@@ -233,7 +222,15 @@ impl<E: HostedEngine> Node<E> {
     /// # Errors
     /// [`Busy`], if too many requests wait; nothing was changed.
     pub fn cancel(&self, token: Token) -> Result<(), Busy> {
-        self.mail.ask(Asked::Cancel(token))
+        self.ask(Asked::Cancel(token))
+    }
+
+    fn ask(&self, asked: Asked<E>) -> Result<(), Busy> {
+        match self.requests.try_send(asked) {
+            Err(TrySendError::Full(_)) => Err(Busy),
+            // The caller learns of a stop from `stopped`.
+            Ok(()) | Err(TrySendError::Closed(_)) => Ok(()),
+        }
     }
 
     /// The identity of the node's directory.
@@ -242,16 +239,10 @@ impl<E: HostedEngine> Node<E> {
         &self.identity
     }
 
-    /// The address on which the node receives datagrams.
-    #[must_use]
-    pub fn address(&self) -> SocketAddr {
-        self.address
-    }
-
     /// The datagram counts so far.
     #[must_use]
     pub fn counts(&self) -> Counts {
-        self.counters.now()
+        *synod_io::sync::lock(&self.counts)
     }
 
     /// Waits until the node stops, for any reason.

@@ -16,7 +16,6 @@ mod core;
 mod datagram;
 mod events;
 mod faults;
-mod outbox;
 mod peers;
 
 use std::collections::BTreeMap;
@@ -26,21 +25,19 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
-use synod_engine::{NodeId, Random, Token};
+use synod_engine::{Instant, NodeId, Random, Token};
 use synod_io::sync::lock;
-use synod_key::{Guard, Mismatch};
+use synod_key::{KeyFile, Mismatch};
 use synod_multicast::{Multicast, Order, Request};
+use synod_runtime::Resolver;
 use synod_runtime::host::Host;
-use synod_runtime::{Clock, Resolver};
+use synod_runtime::udp::{Membership, Socket, Sockets, check_listen};
 use tokio::sync::mpsc;
 
 pub use config::{Config, Error, Faults, JoinOptions};
 
 use self::core::{Core, HEARTBEAT_MS, Out, Published, heartbeats};
 pub use self::events::Events;
-use crate::gate::{Gate, check_listen};
-use crate::membership::Membership;
-use crate::socket::Socket;
 
 /// Maximum number of members in a group.
 const MAX_MEMBERS: usize = 32;
@@ -104,20 +101,19 @@ impl Group {
         let address =
             hosts.get(member).copied().flatten().ok_or(Error::Nobody { member, count })?;
         check_listen(options.key.as_ref(), address)?;
-        let runtime = Runtime::start()?;
-        let (socket, membership) = {
+        let runtime = Runtime(Some(synod_io::task::runtime()?));
+        let sockets = {
             let _entered = runtime.0.as_ref().map(tokio::runtime::Runtime::enter);
-            open(address, config.multicast)?
+            open(address, config.multicast, options.key.clone())?
         };
-        let address = socket.address()?;
+        let address = sockets.address();
         let (requests, incoming) = mpsc::channel(config.max_queued.max(1));
         let (event_sender, events) = events::channel(config.max_queued.max(1));
         let published = Arc::new(Mutex::default());
         let node = NodeId(member as u64);
         let all = (0..count as u64).map(NodeId);
         let mut engine = synod_multicast::Config::new(node, all.clone());
-        let guard = Guard::new(options.key.clone(), "group");
-        engine.max_message_bytes = datagram::MAX_MESSAGE_BYTES - guard.overhead();
+        engine.max_message_bytes = datagram::MAX_MESSAGE_BYTES - sockets.guard().overhead();
         engine.window_packets = engine.window_packets.min(GROUP_WINDOW_PACKETS / count as u64);
         engine.is_shared = config.multicast.is_some();
         engine.past_messages = config.past_messages;
@@ -129,19 +125,17 @@ impl Group {
             incarnation: synod_io::random::u64(),
         };
         let others = all.zip(hosts).filter(|(other, _)| *other != node);
-        let out = Out::new(me, socket, Gate::new(guard, address), config, others, event_sender);
+        let out = Out::new(me, sockets, config, others, event_sender);
         let random = Random::new(synod_io::random::u64());
         let engine = <Multicast as synod_engine::Engine>::new(engine);
-        let core = Core {
-            host: Host::new(node, Vec::new(), engine, random),
-            out,
-            membership,
-            incoming,
-            clock: Clock::start(),
-            published: Arc::clone(&published),
-        };
+        let host = Host::new(node, Vec::new(), engine, random);
+        let core = Core { host, out, published: Arc::clone(&published), check_at: Instant::START };
         let thread = std::thread::Builder::new().name("synod-group".into());
-        let thread = thread.spawn(move || runtime.run(core))?;
+        let thread = thread.spawn(move || {
+            if let Some(runtime) = &runtime.0 {
+                runtime.block_on(core.run(incoming));
+            }
+        })?;
         let (requests, tokens) = (Some(requests), AtomicU64::new(1));
         Ok((Self { requests, tokens, published, address, thread: Some(thread) }, events))
     }
@@ -248,18 +242,6 @@ impl Drop for Group {
 /// runtime.
 struct Runtime(Option<tokio::runtime::Runtime>);
 
-impl Runtime {
-    fn start() -> std::io::Result<Self> {
-        Ok(Self(Some(tokio::runtime::Builder::new_current_thread().enable_all().build()?)))
-    }
-
-    fn run(self, core: Core) {
-        if let Some(runtime) = &self.0 {
-            runtime.block_on(core.run());
-        }
-    }
-}
-
 impl Drop for Runtime {
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {
@@ -272,11 +254,14 @@ impl Drop for Runtime {
 fn open(
     address: SocketAddr,
     multicast: Option<SocketAddr>,
-) -> Result<(Socket, Option<Membership>), Error> {
+    key: Option<KeyFile>,
+) -> Result<Sockets, Error> {
     let socket = Socket::bind(address).map_err(|error| Error::Listen { address, error })?;
-    let Some(group) = multicast else { return Ok((socket, None)) };
-    let refused = |error| Error::Join { group, via: address, error };
-    socket.cast_via(address.ip()).map_err(refused)?;
-    let membership = Membership::join(group, address.ip()).map_err(refused)?;
-    Ok((socket, Some(membership)))
+    let mut membership = None;
+    if let Some(group) = multicast {
+        let refused = |error| Error::Join { group, via: address, error };
+        socket.cast_via(address.ip()).map_err(refused)?;
+        membership = Some(Membership::join(group, address.ip()).map_err(refused)?);
+    }
+    Ok(Sockets::new(vec![socket], membership, key, "group")?)
 }

@@ -27,12 +27,11 @@ pub mod chat;
 #[cfg(feature = "cli")]
 pub mod cli;
 pub mod files;
-mod gate;
 pub mod group;
-mod membership;
+#[cfg(test)]
+mod membership_tests;
 #[cfg(test)]
 mod namespace;
-mod socket;
 
 pub use group::{Config, Counts, Error, Events, Faults, Gone, Group, JoinOptions};
 pub use synod_key::{Error as KeyError, KeyFile, Mismatch};

@@ -3,7 +3,8 @@
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::{Arc, OnceLock};
 
-use synod_runtime::udp::Sockets;
+use socket2::SockRef;
+use synod_runtime::udp::{Socket, Sockets};
 use tokio::sync::{broadcast, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
@@ -14,6 +15,9 @@ use crate::{Config, Error, Member, Options};
 
 /// Capacity of the call queue. Further calls wait.
 const QUEUED_CALLS: usize = 64;
+
+/// The send buffer to ask for. The kernel may grant less.
+const SEND_BUFFER_BYTES: usize = 1 << 20;
 
 /// This process as a member of a group. Clones share the member.
 ///
@@ -44,9 +48,12 @@ impl Mesh {
         options.check_listen(config.listen)?;
         let cannot_listen = |error| Error::Listen(config.listen, Arc::new(error));
         let socket = UdpSocket::bind(config.listen).map_err(cannot_listen)?;
-        let own = socket.local_addr().map_err(cannot_listen)?;
-        let sockets = Sockets::new(vec![socket], options.key, "gossip").map_err(cannot_listen)?;
-        let address = config.advertise.unwrap_or(own);
+        // The default size works too, for fewer vanished hosts.
+        SockRef::from(&socket).set_send_buffer_size(SEND_BUFFER_BYTES).ok();
+        let socket = Socket::plain(socket).map_err(cannot_listen)?;
+        let sockets =
+            Sockets::new(vec![socket], None, options.key, "gossip").map_err(cannot_listen)?;
+        let address = config.advertise.unwrap_or(sockets.address());
         let group = config.group.clone();
         let node = Node::start(config, address)?;
         let (calls, mut queue) = mpsc::channel(QUEUED_CALLS);

@@ -24,7 +24,7 @@
 //! Only a member writes its own facts, and they last as long as its process: after a restart it withdraws those of its
 //! earlier run. Without a [key](Options::key), a group stays on one machine and serves only its own user and root.
 //!
-//! Read on: [`Config`], [`Mesh`], then `task.rs` (the socket), `node.rs` (the two engines) and `wire.rs`.
+//! Read on: [`Config`], [`Mesh`], then `task.rs` (sending and receiving), `node.rs` (the two engines) and `wire.rs`.
 
 #[cfg(feature = "cli")]
 pub mod cli;

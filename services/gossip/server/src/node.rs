@@ -16,6 +16,7 @@ use synod_detector::{Event, Kind, Request, Swim};
 use synod_engine::{Engine, Input, Instant, NodeId, Random, Token};
 use synod_gossip::anti_entropy::{self, Replica};
 use synod_io::clock;
+use synod_runtime::Clock;
 use synod_runtime::host::Host;
 use tokio::sync::broadcast;
 
@@ -54,6 +55,7 @@ pub(crate) struct Node {
     /// member's facts.
     config: Config,
     id: NodeId,
+    pub(crate) clock: Clock,
     started: std::time::Instant,
     run: Run,
     /// The incarnation in this member's published digest, and the earliest time to renew it.
@@ -104,6 +106,7 @@ impl Node {
         let facts = mem::take(&mut config.facts);
         let mut node = Self {
             id,
+            clock: Clock::start(),
             started: std::time::Instant::now(),
             run: Run { address, started_us: clock::now_us() },
             digest_incarnation: 0,
@@ -173,8 +176,8 @@ impl Node {
         self.seeds.remove(&seed_id(seed));
     }
 
-    /// Runs the timers that are due. Returns the time until the next one.
-    pub(crate) fn tick(&mut self) -> Duration {
+    /// Runs the timers that are due. Returns the deadline of the next one.
+    pub(crate) fn tick(&mut self) -> Instant {
         self.step_swim(None);
         self.renew_digest();
         self.step_replica(None);
@@ -184,7 +187,7 @@ impl Node {
             self.sweep();
         }
         let deadlines = [self.swim.deadline(), self.replica.deadline()];
-        deadlines.into_iter().flatten().fold(self.next_sweep, Instant::min) - self.now()
+        deadlines.into_iter().flatten().fold(self.next_sweep, Instant::min)
     }
 
     /// A member whose datagrams arrive, but which cannot be reached at its address, is suspected again and again.
@@ -311,7 +314,7 @@ impl Node {
     }
 
     fn now(&self) -> Instant {
-        Instant::START + self.started.elapsed()
+        self.clock.now()
     }
 }
 

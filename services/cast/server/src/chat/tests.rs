@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use synod_key::KeyFile;
 use synod_multicast::Order;
+use synod_runtime::udp::{MAX_DATAGRAM_BYTES, Socket};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use super::{Chat, Report, Shown};
 use crate::group::{Config, Faults, JoinOptions};
-use crate::socket::{MAX_DATAGRAM_BYTES, Socket};
 
 /// A timeout far above the normal duration of any step.
 const TIMEOUT: Duration = Duration::from_secs(60);

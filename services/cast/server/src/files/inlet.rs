@@ -2,17 +2,15 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use synod_key::Guard;
+use synod_runtime::udp::{Gate, Membership, Socket, check_listen};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use super::receiver::{Receiver, Work};
 use super::{Error, KEY_PROTOCOL, Network, ReceiveOptions, Receiving};
-use crate::gate::{Gate, check_listen};
-use crate::membership::Membership;
-use crate::socket::Socket;
 
 /// Maximum number of reads from the group before each read from the unicast socket.
 const MAX_READS_AHEAD: usize = 64;
@@ -77,7 +75,7 @@ impl Inlet {
             Some(done) = self.results.recv() => receiver.work_ended(done),
             _ = self.ticks.tick() => {
                 receiver.tick();
-                self.multicast.renew();
+                self.multicast.renew(Instant::now());
             }
         }
         self.flush(receiver);
@@ -88,8 +86,8 @@ impl Inlet {
     fn read(&mut self, receiver: &mut Receiver<'_>, by_group: bool) -> io::Result<bool> {
         let socket = if by_group { &mut self.multicast.socket } else { &mut self.own };
         socket.receive(|from, all| {
-            self.gate.open(from, all, by_group, |from, all, by_group| {
-                receiver.on_datagrams(from, all, by_group);
+            self.gate.open_together(from, all, by_group, |source, all| {
+                receiver.on_datagrams(source.address, all, source.is_multicast);
             });
         })
     }

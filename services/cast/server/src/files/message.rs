@@ -246,10 +246,11 @@ pub(crate) fn from_receiver(
 
 #[cfg(test)]
 mod tests {
+    use synod_runtime::udp::MAX_DATAGRAM_BYTES;
+
     use super::*;
     use crate::files::bits::Bits;
     use crate::files::parity::{LENGTH_BYTES, STRIPE};
-    use crate::socket::MAX_DATAGRAM_BYTES;
 
     #[test]
     fn the_longest_datagrams_fit_a_packet_and_come_back() {

@@ -6,12 +6,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use synod_key::Guard;
+use synod_runtime::udp::{Gate, Socket, check_listen};
 
 use super::message::{self, MAX_BLOCK_BYTES, SAFE_BLOCK_BYTES};
 use super::pacer::Pacer;
 use super::{Error, KEY_PROTOCOL, Network, SendOptions, Sending};
-use crate::gate::{Gate, check_listen};
-use crate::socket::Socket;
 
 /// A silent receiver drops everything before its first beacon, so a one-way transfer begins with
 /// this many.
@@ -89,8 +88,7 @@ impl Port {
     /// Passes a bounded number of pending datagrams to `take`. Returns whether there were any.
     pub(crate) fn receive(&mut self, take: &mut impl FnMut(SocketAddr, &[u8])) -> io::Result<bool> {
         let has_any = self.socket.receive(|from, all| {
-            self.gate
-                .open(from, all, false, |from, all, _| all.for_each(|plain| take(from, plain)));
+            self.gate.open(from, all, false, |source, plain| take(source.address, plain));
         })?;
         self.gate.reply(&self.socket);
         Ok(has_any)

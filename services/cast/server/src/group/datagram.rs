@@ -6,11 +6,9 @@
 
 use std::net::SocketAddr;
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synod_codec::frame;
-
-use crate::socket::MAX_DATAGRAM_BYTES;
+use synod_runtime::udp::{Framing, MAX_DATAGRAM_BYTES};
 
 /// The identity of a datagram's sender.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -21,9 +19,8 @@ pub(crate) struct From {
     pub(crate) incarnation: u64,
 }
 
-/// Kinds of frames.
-const MESSAGE: u8 = 10;
-const NOTICE: u8 = 11;
+pub(crate) const FRAMING: Framing =
+    Framing { message: 10, notice: 11, max_bytes: MAX_DATAGRAM_BYTES };
 
 /// Maximum size of the frame overhead and the sender's identity.
 const ENVELOPE_BYTES: usize = frame::OVERHEAD_BYTES + 10 + 5 + 10;
@@ -45,63 +42,27 @@ pub(crate) enum Notice {
     Lossy { silence_ms: u32 },
 }
 
-/// A decoded datagram.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Datagram<M> {
-    Message(M),
-    Notice(Notice),
-}
-
-/// Encodes a message into `out`, replacing its contents. Returns whether it fits a datagram.
-pub(crate) fn message<M: Serialize>(from: &From, message: &M, out: &mut Vec<u8>) -> bool {
-    out.clear();
-    frame::write(MESSAGE, 0, out, |out| synod_codec::encode(&(from, message), out));
-    out.len() <= MAX_DATAGRAM_BYTES
-}
-
-/// A notice as a datagram.
-pub(crate) fn notice(from: &From, notice: &Notice) -> Vec<u8> {
-    let mut out = Vec::new();
-    frame::write(NOTICE, 0, &mut out, |out| synod_codec::encode(&(from, notice), out));
-    out
-}
-
-/// Decodes a datagram. `None` if it is not a valid group datagram.
-pub(crate) fn read<M: DeserializeOwned>(datagram: &[u8]) -> Option<(From, Datagram<M>)> {
-    if datagram.len() > MAX_DATAGRAM_BYTES {
-        return None;
-    }
-    match frame::exactly(datagram)? {
-        (MESSAGE, _, payload) => {
-            let (from, message) = synod_codec::decode(payload).ok()?;
-            Some((from, Datagram::Message(message)))
-        }
-        (NOTICE, _, payload) => {
-            let (from, notice) = synod_codec::decode(payload).ok()?;
-            Some((from, Datagram::Notice(notice)))
-        }
-        _ => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use synod_runtime::udp::Content;
+
     use super::*;
 
     const FROM: From = From { group: u64::MAX, member: u32::MAX, incarnation: u64::MAX };
 
     #[test]
     fn the_longest_message_fits_a_packet_and_nothing_longer_is_read() {
+        let read = |bytes: &[u8]| FRAMING.read::<From, String, Notice>(bytes);
         let mut out = Vec::new();
         // The string's length prefix takes two bytes.
         let mut longest = "x".repeat(MAX_MESSAGE_BYTES - 2);
-        assert!(message(&FROM, &longest, &mut out), "{}", out.len());
-        assert_eq!(read(&out), Some((FROM, Datagram::Message(longest.clone()))));
+        assert!(FRAMING.write(&FROM, &longest, &mut out), "{}", out.len());
+        assert_eq!(read(&out), Some((FROM, Content::Message(longest.clone()))));
         longest.push('x');
-        assert!(!message(&FROM, &longest, &mut out));
-        assert_eq!(read::<String>(&out), None);
+        assert!(!FRAMING.write(&FROM, &longest, &mut out));
+        assert_eq!(read(&out), None);
         let taken = Notice::Taken { incarnation: 7, by: ([127, 0, 0, 1], 1).into() };
-        assert_eq!(read::<String>(&notice(&FROM, &taken)), Some((FROM, Datagram::Notice(taken))));
-        assert_eq!(read::<String>(b"hello"), None);
+        assert_eq!(read(&FRAMING.notice(&FROM, &taken)), Some((FROM, Content::Notice(taken))));
+        assert_eq!(read(b"hello"), None);
     }
 }

@@ -83,8 +83,9 @@ impl EventSender {
     }
 
     /// Waits until there is room.
-    pub(crate) async fn room(&self) {
-        drop(self.room.acquire().await);
+    pub(crate) fn room(&self) -> impl Future<Output = ()> + use<> {
+        let room = self.room.clone();
+        async move { drop(room.acquire().await) }
     }
 
     fn send(&self, batch: Batch) {

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use synod_engine::{Engine, Input, Instant, NoRecord, NodeId, Position, TaskId};
+use synod_engine::{Engine, Input, Instant, NoRecord, NodeId};
 use synod_runtime::host::{Host, Outlets};
 
 /// The messages and events of one step.
@@ -26,19 +26,9 @@ impl<E: Engine<Record = NoRecord, Task = Infallible>> Gathered<E> {
 }
 
 impl<E: Engine<Record = NoRecord, Task = Infallible>> Outlets<E> for Gathered<E> {
-    fn persist(&mut self, _: Position, record: NoRecord) {
-        match record {}
-    }
-
     fn send(&mut self, to: NodeId, message: E::Message) {
         self.messages.push((to, message));
     }
-
-    fn start(&mut self, _: TaskId, task: Infallible) {
-        match task {}
-    }
-
-    fn abort(&mut self, _: TaskId) {}
 
     fn emit(&mut self, event: E::Event) {
         self.events.push(event);

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use synod_key::KeyFile;
+use synod_runtime::udp::MAX_DATAGRAM_BYTES;
 use tempfile::TempDir;
 use tokio::net::UdpSocket;
 use tokio::{join, select};
@@ -17,7 +18,6 @@ use crate::files::{
     Error, OneWay, ReceiveOptions, Receiving, SendOptions, Sending, receive, receive_stream, send,
     send_stream,
 };
-use crate::socket::MAX_DATAGRAM_BYTES;
 
 const SECRET: &[u8] = b"the secret text ";
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use crate::socket::Socket;
+use super::Socket;
 
 /// The pending datagrams, batched by destination.
 #[derive(Default)]

@@ -1,7 +1,7 @@
-//! A UDP socket for high throughput: batching in both directions, the largest buffers that the
-//! system allows, and the kernel's drop counter.
+//! A UDP socket, either plain or for high throughput.
 //!
-//! Datagrams of equal length to one destination are sent and received in one call (segmentation
+//! The second kind has the largest buffers that the system allows, and forbids fragmentation. Its
+//! datagrams of equal length to one destination are sent and received in one call (segmentation
 //! offload, by [`quinn_udp`]).
 
 use std::io::{self, IoSliceMut};
@@ -15,10 +15,13 @@ use tokio::net::UdpSocket;
 
 /// Maximum size of a datagram. With the IPv6 and UDP headers it is 1,280 bytes, which no IPv6
 /// network fragments.
-pub(crate) const MAX_DATAGRAM_BYTES: usize = 1_232;
+pub const MAX_DATAGRAM_BYTES: usize = 1_232;
 
 /// Maximum number of bytes that the kernel accepts in one call.
 const MAX_BATCH_BYTES: usize = 65_000;
+
+/// Maximum number of datagrams that a plain socket reads at a time.
+const MAX_PLAIN_READS: usize = 256;
 
 /// Number of receive buffers. Each holds as many datagrams as the kernel may coalesce.
 const BUFFERS: usize = 8;
@@ -30,22 +33,33 @@ const SOCKET_BYTES: usize = 16 << 20;
 /// The bytes of socket buffer that the kernel charges for one datagram.
 const DATAGRAM_WEIGHS: usize = 2_304;
 
-/// A UDP socket with batched sending and receiving.
-pub(crate) struct Socket {
-    socket: UdpSocket,
-    state: UdpSocketState,
+pub struct Socket {
+    pub(super) socket: UdpSocket,
+    /// `None` for a plain socket.
+    offload: Option<UdpSocketState>,
     buffer: Vec<u8>,
 }
 
 impl Socket {
-    /// Binds a unicast address.
-    pub(crate) fn bind(address: SocketAddr) -> io::Result<Self> {
+    /// Takes over a bound socket, and keeps the system's defaults.
+    pub fn plain(socket: std::net::UdpSocket) -> io::Result<Self> {
+        socket.set_nonblocking(true)?;
+        // The buffer fits any datagram, so that an oversized one is not reported as damaged.
+        Ok(Self {
+            socket: UdpSocket::from_std(socket)?,
+            offload: None,
+            buffer: vec![0; BUFFER_BYTES],
+        })
+    }
+
+    /// Binds a unicast address, for high throughput.
+    pub fn bind(address: SocketAddr) -> io::Result<Self> {
         Self::start(&new(address)?, address)
     }
 
     /// Joins a multicast group on the interface with the address `via`. Several processes on a
     /// machine may join the same group.
-    pub(crate) fn join(group: SocketAddr, via: IpAddr) -> io::Result<Self> {
+    pub fn join(group: SocketAddr, via: IpAddr) -> io::Result<Self> {
         let socket = new(group)?;
         socket.set_reuse_address(true)?;
         let group = match (group, via) {
@@ -75,7 +89,7 @@ impl Socket {
     }
 
     /// Joins a group on this socket. Fails with `AddrInUse` if it has joined on the same interface before.
-    pub(crate) fn join_again(&self, group: IpAddr, via: IpAddr) -> io::Result<()> {
+    pub(super) fn join_again(&self, group: IpAddr, via: IpAddr) -> io::Result<()> {
         match (group, via) {
             (IpAddr::V4(group), IpAddr::V4(via)) => self.socket.join_multicast_v4(group, via),
             (IpAddr::V6(group), IpAddr::V6(via)) => {
@@ -86,7 +100,7 @@ impl Socket {
     }
 
     /// Leaves a group on the interface with the address `via`.
-    pub(crate) fn leave(&self, group: IpAddr, via: IpAddr) -> io::Result<()> {
+    pub(super) fn leave(&self, group: IpAddr, via: IpAddr) -> io::Result<()> {
         match (group, via) {
             (IpAddr::V4(group), IpAddr::V4(via)) => self.socket.leave_multicast_v4(group, via),
             (IpAddr::V6(group), IpAddr::V6(via)) => {
@@ -102,18 +116,18 @@ impl Socket {
         socket.set_send_buffer_size(SOCKET_BYTES).ok();
         socket.bind(&address.into())?;
         let socket = std::net::UdpSocket::from(socket.try_clone()?);
-        let state = UdpSocketState::new((&socket).into())?;
+        let offload = Some(UdpSocketState::new((&socket).into())?);
         let socket = UdpSocket::from_std(socket)?;
-        Ok(Self { socket, state, buffer: vec![0; BUFFERS * BUFFER_BYTES] })
+        Ok(Self { socket, offload, buffer: vec![0; BUFFERS * BUFFER_BYTES] })
     }
 
     /// Datagrams to a group leave by the interface that has the address `via`, and go no further than the next router.
-    pub(crate) fn cast_via(&self, via: IpAddr) -> io::Result<()> {
+    pub fn cast_via(&self, via: IpAddr) -> io::Result<()> {
         self.cast_within(via, 1)
     }
 
     /// Like `cast_via`, but the datagrams may cross `hops - 1` routers.
-    pub(crate) fn cast_within(&self, via: IpAddr, hops: u8) -> io::Result<()> {
+    pub fn cast_within(&self, via: IpAddr, hops: u8) -> io::Result<()> {
         let socket = socket2::SockRef::from(&self.socket);
         match via {
             IpAddr::V4(via) => {
@@ -130,39 +144,51 @@ impl Socket {
     }
 
     /// The local address.
-    pub(crate) fn address(&self) -> io::Result<SocketAddr> {
+    pub fn address(&self) -> io::Result<SocketAddr> {
         self.socket.local_addr()
     }
 
     /// The capacity of the receive buffer, in datagrams.
-    pub(crate) fn room(&self) -> usize {
+    pub fn room(&self) -> usize {
         let bytes = socket2::SockRef::from(&self.socket).recv_buffer_size().unwrap_or(0);
         (bytes / DATAGRAM_WEIGHS).max(8)
     }
 
     /// Maximum number of datagrams of this length per send call.
-    pub(crate) fn batch(&self, datagram_bytes: usize) -> usize {
-        self.state.max_gso_segments().min(MAX_BATCH_BYTES / datagram_bytes).max(1)
+    pub fn batch(&self, datagram_bytes: usize) -> usize {
+        let segments = self.offload.as_ref().map_or(1, UdpSocketState::max_gso_segments);
+        segments.min(MAX_BATCH_BYTES / datagram_bytes).max(1)
     }
 
     /// Waits until a datagram arrives.
-    pub(crate) async fn readable(&self) -> io::Result<()> {
+    pub async fn readable(&self) -> io::Result<()> {
         self.socket.readable().await
     }
 
     /// Waits until the socket can send.
-    pub(crate) async fn writable(&self) -> io::Result<()> {
+    pub async fn writable(&self) -> io::Result<()> {
         self.socket.writable().await
     }
 
     /// Reads a bounded number of pending datagrams and passes them to `take` with their source, in
-    /// arrival order. Returns whether there were any.
-    pub(crate) fn receive(
+    /// arrival order. Returns whether more may be waiting.
+    pub fn receive(
         &mut self,
         mut take: impl FnMut(SocketAddr, Chunks<'_, u8>),
     ) -> io::Result<bool> {
+        let socket = &self.socket;
+        let Some(state) = &self.offload else {
+            for _ in 0..MAX_PLAIN_READS {
+                // An error means that no datagram is ready, or reports an unreachable peer.
+                let Ok((length, from)) = socket.try_recv_from(&mut self.buffer) else {
+                    return Ok(false);
+                };
+                take(from, self.buffer[..length].chunks(length.max(1)));
+            }
+            return Ok(true);
+        };
+
         let mut metas = [RecvMeta::default(); BUFFERS];
-        let (socket, state) = (&self.socket, &self.state);
         let mut slices = self.buffer.chunks_exact_mut(BUFFER_BYTES).map(IoSliceMut::new);
         let mut slices: [IoSliceMut<'_>; BUFFERS] =
             std::array::from_fn(|_| slices.next().expect("there are as many"));
@@ -185,11 +211,15 @@ impl Socket {
     /// send buffer is full.
     ///
     /// An unreachable host is not an error: the sender notices it only by the lack of replies.
-    pub(crate) fn send(&self, to: SocketAddr, contents: &[u8], each: usize) -> io::Result<bool> {
+    pub fn send(&self, to: SocketAddr, contents: &[u8], each: usize) -> io::Result<bool> {
         let segment_size = (contents.len() > each).then_some(each);
         let transmit =
             Transmit { destination: to, ecn: None, contents, segment_size, src_ip: None };
-        match self.state.try_send((&self.socket).into(), &transmit) {
+        let sent = match &self.offload {
+            Some(state) => state.try_send((&self.socket).into(), &transmit),
+            None => self.send_one(to, contents),
+        };
+        match sent {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 // Clear the readiness flag, so that `writable` really waits.
@@ -200,9 +230,15 @@ impl Socket {
         }
     }
 
+    /// Sends a datagram if the buffer has room. tokio would send only while Linux reports the
+    /// socket as writable, which ends when half of the buffer is used.
+    pub(super) fn send_one(&self, to: SocketAddr, datagram: &[u8]) -> io::Result<()> {
+        socket2::SockRef::from(&self.socket).send_to(datagram, &to.into()).map(drop)
+    }
+
     /// The number of datagrams that the kernel dropped because the receive buffer was full; 0 if
     /// unknown.
-    pub(crate) fn dropped(&self) -> u64 {
+    pub(super) fn dropped(&self) -> u64 {
         let Ok(inode) = rustix::fs::fstat(&self.socket).map(|stat| stat.st_ino.to_string()) else {
             return 0;
         };
@@ -226,7 +262,7 @@ fn interface_of(address: Ipv6Addr) -> io::Result<u32> {
     if address.is_unspecified() {
         return Ok(0);
     }
-    let written = hex::encode(address.octets());
+    let written = format!("{:032x}", address.to_bits());
     // Systems other than Linux lack this file, and choose the interface themselves.
     let table = std::fs::read_to_string("/proc/self/net/if_inet6").unwrap_or_default();
     if table.is_empty() {
