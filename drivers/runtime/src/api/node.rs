@@ -23,6 +23,7 @@ use crate::offline::log_switch;
 use crate::startup::assembly::NodeParts;
 use crate::startup::recovery::Recovery;
 use crate::storage::group_kinds::Kinds;
+use crate::transport::endpoints::HeldAddresses;
 use crate::volumes::Volumes;
 use crate::{
     AnySeed, Endpoints, EngineHandle, Founding, Handle, Identity, Lock, NodeConfig, PeerVersion,
@@ -171,18 +172,26 @@ pub fn start_mixed(
 /// [`StartError`]; nothing that was acknowledged is lost.
 pub fn start_on_volumes(
     config: &NodeConfig,
-    endpoints: Endpoints,
+    mut endpoints: Endpoints,
     volumes: Volumes,
     groups: impl FnOnce(&Identity) -> Vec<AnySeed>,
 ) -> Result<AnyNode, StartError> {
-    let (lock, identity, endpoints) = enter(config, endpoints, &volumes)?;
+    config.check_settings()?;
     let failed = |error| StartError::Io { path: config.dir.clone(), error };
+    if endpoints.listen.is_empty() {
+        let taken = |(address, error)| StartError::listen(&config.dir, address, error);
+        let own = endpoints.own_addresses(config.node, config.listen);
+        endpoints.listen = own.bind(Reserved::take).map_err(taken)?;
+    }
+    let addresses = HeldAddresses::of(&endpoints.listen).map_err(failed)?;
+
+    let (lock, identity) = enter(config, &volumes)?;
     if endpoints.has_founding {
         volumes.pass_founding_on(&identity).map_err(failed)?;
     }
     let stand_in = StandIn::start(&config.dir, &identity, &endpoints).map_err(failed)?;
     let seeds = groups(&identity);
-    let node = begin(config, lock, identity, seeds, endpoints)?;
+    let node = begin(config, lock, addresses, identity, seeds, endpoints)?;
     drop(stand_in);
 
     // The markers come last, because a service may have refused its folder.
@@ -212,18 +221,8 @@ impl NodeConfig {
     }
 }
 
-/// Takes the addresses and the directory of a node.
-fn enter(
-    config: &NodeConfig,
-    mut endpoints: Endpoints,
-    volumes: &Volumes,
-) -> Result<(Lock, Identity, Endpoints), StartError> {
-    config.check_settings()?;
-    if endpoints.listen.is_empty() {
-        let taken = |(address, error)| StartError::listen(&config.dir, address, error);
-        let own = endpoints.own_addresses(config.node, config.listen);
-        endpoints.listen = own.bind(Reserved::take).map_err(taken)?;
-    }
+/// Takes the directory of a node.
+fn enter(config: &NodeConfig, volumes: &Volumes) -> Result<(Lock, Identity), StartError> {
     volumes.check_start(config.cluster, config.node, config.joins)?;
 
     // Even the lock needs a block, which a full disk does not have.
@@ -232,13 +231,14 @@ fn enter(
     log_switch::finish(&config.dir)
         .map_err(|error| StartError::Io { path: config.dir.join("log"), error })?;
     let identity = lock.identity(config.cluster, config.node, config.engine, config.joins)?;
-    Ok((lock, identity, endpoints))
+    Ok((lock, identity))
 }
 
 /// Replays the log, and runs.
 fn begin(
     config: &NodeConfig,
     lock: Lock,
+    addresses: HeldAddresses,
     mut identity: Identity,
     mut seeds: Vec<AnySeed>,
     endpoints: Endpoints,
@@ -279,7 +279,7 @@ fn begin(
     lock.log_begun(&mut identity)?;
     let assembly =
         NodeParts::build(config, identity.clone(), founding, groups, recovered, &seeds, endpoints)?;
-    assembly.start(config, identity, lock, seeds)
+    assembly.start(config, identity, lock, addresses, seeds)
 }
 
 impl<S: StateMachine, R> Node<S, R> {

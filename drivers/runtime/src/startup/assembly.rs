@@ -55,6 +55,7 @@ use crate::storage::old_log::{Counted, OldLog};
 use crate::storage::scrub::ScrubThread;
 use crate::storage::sync::Journal;
 use crate::transport::contacts::Contacts;
+use crate::transport::endpoints::HeldAddresses;
 use crate::transport::peers::{Peers, address_hints};
 use crate::transport::{Net, dial, listen};
 use crate::{
@@ -162,6 +163,7 @@ impl NodeParts {
         config: &NodeConfig,
         identity: Identity,
         lock: Lock,
+        addresses: HeldAddresses,
         seeds: Vec<AnySeed>,
     ) -> Result<AnyNode, StartError> {
         let io = |error| StartError::Io { path: config.dir.clone(), error };
@@ -195,6 +197,7 @@ impl NodeParts {
             let stop = run_core(&core_runtime, Box::pin(core.run()));
             net.stop();
             core_runtime.shutdown_background();
+            drop(addresses);
 
             // Stop all writers before the directory is unlocked.
             net.transfers.end();

@@ -245,6 +245,28 @@ impl Reserved {
     }
 }
 
+/// Frees a node's peer addresses when it is dropped.
+///
+/// A child that another thread has just forked shares every socket until it executes its program.
+/// Closing the sockets would leave the addresses with that child, and a restart would fail.
+pub(crate) struct HeldAddresses(Vec<Reserved>);
+
+impl HeldAddresses {
+    pub(crate) fn of(reserved: &[Reserved]) -> io::Result<Self> {
+        reserved.iter().map(Reserved::try_clone).collect::<Result<_, _>>().map(Self)
+    }
+}
+
+impl Drop for HeldAddresses {
+    fn drop(&mut self) {
+        for Reserved { socket, .. } in &self.0 {
+            // The first call fails if the socket does not listen. Closing follows in any case.
+            socket.shutdown(Shutdown::Read).ok();
+            socket.set_reuse_address(true).ok();
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::io::{ErrorKind, Read};
@@ -280,6 +302,24 @@ mod tests {
             let mut there = TcpStream::connect(address).unwrap();
             drop(listener.accept().unwrap());
             assert_eq!(there.read(&mut [0]).unwrap(), 0, "the node's end waits for stragglers");
+        }
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_forked_child_does_not_keep_the_address_of_a_stopped_node() {
+        for has_listened in [false, true] {
+            let address = free();
+            let reserved = [Reserved::take(address).unwrap()];
+            let held = HeldAddresses::of(&reserved).unwrap();
+            let _in_child = reserved[0].try_clone().unwrap();
+            if has_listened {
+                drop(reserved.map(|reserved| reserved.listen().unwrap()));
+            }
+            assert_eq!(Reserved::take(address).unwrap_err().kind(), ErrorKind::AddrInUse);
+
+            drop(held);
+            Reserved::take(address).unwrap();
         }
     }
 
