@@ -3,7 +3,6 @@
 //! [`synod_http::backup`] defines the format and the route. This module connects them to the types
 //! of services and logs.
 
-use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
@@ -11,7 +10,7 @@ use std::sync::Arc;
 use serde_json::{Map, Value};
 use synod_cluster::config::Node;
 use synod_consensus::{Epoch, Index, Membership};
-use synod_engine::NodeId;
+use synod_engine::{SmallMap, NodeId};
 use synod_engines::{EngineName, Restorable, with_engine};
 use synod_hosted_logs::restore_founder;
 use synod_http::backup::Sources;
@@ -174,7 +173,7 @@ pub fn found(file: &Node, loaded: &[Loaded]) -> Result<(), StartError> {
     let config = NodeConfig {
         limits: file.limits.runtime(),
         engine: file.engine.written(),
-        ..NodeConfig::new(file.id(), file.cluster(), &file.dir, nowhere, BTreeMap::new())
+        ..NodeConfig::new(file.id(), file.cluster(), &file.dir, nowhere, SmallMap::new())
     };
     let founders = file.nodes.iter().map(|member| NodeId(member.id)).collect();
     let members = Arc::new(Membership::founded_by(&founders));

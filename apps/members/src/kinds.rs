@@ -1,11 +1,9 @@
 //! The service and the replicated log of each group in a node's directory.
 
-use std::collections::BTreeMap;
-
 use serde_json::{Value, json};
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
-use synod_engine::GroupId;
+use synod_engine::{GroupId, SmallMap};
 use synod_engines::EngineName;
 use synod_runtime::{GroupKind, Lock};
 
@@ -14,7 +12,7 @@ use synod_runtime::{GroupKind, Lock};
 pub(crate) struct Kinds {
     /// The log of the directory, and of groups that have no name.
     pub(crate) engine: EngineName,
-    groups: BTreeMap<GroupId, (String, EngineName, bool)>,
+    groups: SmallMap<GroupId, (String, EngineName, bool)>,
 }
 
 impl Kinds {
@@ -32,7 +30,7 @@ impl Kinds {
         let name = lock.read().map_err(failed)?.and_then(|identity| identity.engine);
         let engine = EngineName::read(name.as_deref());
         let engine = engine.ok_or_else(|| unknown(&name.unwrap_or_default()))?;
-        let mut groups = BTreeMap::new();
+        let mut groups = SmallMap::new();
         for (group, GroupKind { service, log, is_on, .. }) in lock.groups().map_err(failed)? {
             if log == GroupKind::NO_LOG {
                 continue;

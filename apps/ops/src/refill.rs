@@ -4,7 +4,6 @@
 //! The backup is read twice, so that nothing of a damaged one is written.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
@@ -14,6 +13,7 @@ use synod_cli::output::print_json;
 use synod_cli::target::Target;
 use synod_cli::{note, outln};
 use synod_client::Operator;
+use synod_engine::SmallSet;
 use synod_http::backup::external::Source;
 use synod_lifecycle::ClusterCommand;
 
@@ -185,7 +185,7 @@ fn is_awaited_by_all(survey: &Survey, service: &str) -> bool {
 }
 
 /// The services that any node counts as unrestored.
-fn unrestored(survey: &Survey) -> BTreeSet<&str> {
+fn unrestored(survey: &Survey) -> SmallSet<&str> {
     survey.nodes.iter().flat_map(|node| &node.status.unrestored).map(String::as_str).collect()
 }
 

@@ -3,18 +3,17 @@
 //! The hosts have no keys, so copies and moves of slots complete at once. The log of maps commits at
 //! once too. It would refuse more than 64 members. The planner's time is not measured.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_redis_core::{
-    CopyReport, HostStatus, Import, Map, Members, Messenger, MessengerEvent, MessengerRequest,
-    Picture, Planner, PlannerConfig, Received, Report, ShardId, Signal, Survey,
-};
 use synod_consensus::Epoch;
 use synod_election::failover::Progress;
 use synod_election::failover::hosted::{self, Assignment, Request, Role};
 use synod_engine::{Input, Instant, NodeId};
+use synod_redis_core::{
+    CopyReport, HostStatus, Import, Map, Members, Messenger, MessengerEvent, MessengerRequest,
+    Picture, Planner, PlannerConfig, Received, Report, ShardId, Signal, Survey,
+};
 
 use crate::driver::Driver;
 use crate::network::{Mail, Network, Node, print_memory};
@@ -115,7 +114,7 @@ impl Node for Host {
             match event {
                 MessengerEvent::Assigned(assignments) => {
                     let by_shard = assignments.0.into_iter().map(|own| (ShardId(own.shard), own));
-                    self.picture.assignments = by_shard.collect::<BTreeMap<_, _>>();
+                    self.picture.assignments = by_shard.collect();
                     // The data threads report whenever the picture changes.
                     self.report_at = now;
                 }

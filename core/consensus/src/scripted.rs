@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
-use synod_engine::{Engine, Invariants, Narrate, NodeId};
+use synod_engine::{Engine, Invariants, Narrate, NodeId, SmallMap};
 
 use crate::{Batch, Epoch, Index, ReplicatedLog};
 
@@ -22,7 +22,7 @@ pub struct Details {
     /// The nodes that support this candidate so far.
     pub votes: Vec<NodeId>,
     /// The next entry that this leader sends to each follower.
-    pub next: BTreeMap<NodeId, Index>,
+    pub next: SmallMap<NodeId, Index>,
 }
 
 /// A replicated log that scenarios can set up and inspect, and that can describe its steps.

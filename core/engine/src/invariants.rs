@@ -1,9 +1,8 @@
 //! Invariant checkers that observe the steps of all nodes.
 
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 
-use crate::{Effect, Engine, Instant, NodeId};
+use crate::{Effect, Engine, Instant, NodeId, SmallMap};
 
 /// Checks a protocol's invariants. The checker observes every node and keeps the history it needs.
 ///
@@ -103,7 +102,7 @@ pub fn ensure(
 
 /// Counters of coverage points. A batch of runs that never reached a point has not tested it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Sometimes(BTreeMap<&'static str, u64>);
+pub struct Sometimes(SmallMap<&'static str, u64>);
 
 impl Sometimes {
     /// Increments the count of `point`.

@@ -78,6 +78,7 @@ mod narrative;
 pub mod quorum;
 mod random;
 mod rules;
+pub mod small;
 mod time;
 mod unchecked;
 
@@ -94,5 +95,7 @@ pub use invariants::{Invariants, Sometimes, Stepped, Violation, ensure};
 pub use narrative::{Narrate, Narrative, Scene, Span, all};
 pub use random::Random;
 pub use rules::{Sound, UnknownRule, Without};
+pub use small::map::SmallMap;
+pub use small::set::SmallSet;
 pub use time::Instant;
 pub use unchecked::Unchecked;

@@ -1,9 +1,8 @@
 //! One node's part in the agreement, as acceptor and as proposer.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use synod_engine::{FoundingId, NodeId, Sound};
+use synod_engine::{FoundingId, NodeId, SmallMap, Sound};
 
 use crate::{Answer, Ballot, Request, Rules, Stage, State};
 
@@ -18,7 +17,7 @@ pub struct Founder<R = Sound> {
     /// Whether the node's directory was restored from a backup. Matters only while it is pending.
     pub is_restored: bool,
     /// The peers that have answered with an existing cluster.
-    witnesses: BTreeMap<NodeId, Answer>,
+    witnesses: SmallMap<NodeId, Answer>,
     /// Whether every listed peer has answered a survey, or has had the time to.
     has_surveyed: bool,
     rules: R,
@@ -41,7 +40,7 @@ impl<R: Rules> Founder<R> {
             state,
             is_requested: false,
             is_restored: false,
-            witnesses: BTreeMap::new(),
+            witnesses: SmallMap::new(),
             has_surveyed: false,
             rules,
         }
@@ -87,7 +86,7 @@ impl<R: Rules> Founder<R> {
 
     /// Records the peers' answers to a survey. The survey `is_complete` if all listed peers have
     /// answered, or have had the time to start.
-    pub fn surveyed(&mut self, answers: &BTreeMap<NodeId, Answer>, is_complete: bool) {
+    pub fn surveyed(&mut self, answers: &SmallMap<NodeId, Answer>, is_complete: bool) {
         self.has_surveyed |= is_complete;
 
         // A silent witness may only be restarting, so it stays one. A cluster with another
@@ -125,7 +124,7 @@ impl<R: Rules> Founder<R> {
     pub fn count(
         &mut self,
         request: Request,
-        answers: &BTreeMap<NodeId, Answer>,
+        answers: &SmallMap<NodeId, Answer>,
         voters: &[NodeId],
         random: u64,
     ) -> Step {
@@ -203,7 +202,7 @@ mod tests {
 
         let mut step = Step::Ask(Request::Survey, voters.to_vec());
         while let Step::Ask(request, asked) = step {
-            let mut answers = BTreeMap::new();
+            let mut answers = SmallMap::new();
             for (id, node) in voters.iter().zip(&mut nodes).filter(|(id, _)| asked.contains(id)) {
                 answers.insert(*id, node.answer(Stage::Pending, request));
             }

@@ -1,11 +1,10 @@
 //! Requests of operator commands to one node, and its replies. Both travel as JSON.
 
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 
 use crate::{ClusterCommand, ClusterState, Departure, DiskUsage, Health, Problem, Severity};
 
@@ -38,7 +37,7 @@ pub enum AdminReply {
     /// The cluster's state, as far as the node has applied it.
     Cluster(ClusterState),
     /// The answer of each service by name; `None` where only another node can answer.
-    Departure(BTreeMap<String, Option<Departure>>),
+    Departure(SmallMap<String, Option<Departure>>),
     /// The change is committed.
     Changed,
     /// The change needs a higher feature level. Nothing was changed.
@@ -63,7 +62,7 @@ pub struct NodeHealth {
     /// The cluster's state, as far as the node has applied it.
     pub cluster: ClusterState,
     /// Each service by name. Problems of the node itself are under `cluster`.
-    pub services: BTreeMap<String, ServiceHealth>,
+    pub services: SmallMap<String, ServiceHealth>,
 }
 
 impl NodeHealth {
@@ -78,8 +77,8 @@ impl NodeHealth {
     /// The problems that `nodes` report, each once, by service.
     pub fn problems<'a>(
         nodes: impl IntoIterator<Item = &'a Self>,
-    ) -> BTreeMap<&'a str, Vec<&'a Problem>> {
-        let mut merged: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    ) -> SmallMap<&'a str, Vec<&'a Problem>> {
+        let mut merged: SmallMap<_, Vec<_>> = SmallMap::new();
         for (name, service) in nodes.into_iter().flat_map(|node| &node.services) {
             let problems = merged.entry(name.as_str()).or_default();
             for problem in &service.health.problems {

@@ -1,11 +1,10 @@
 //! Facts about the whole cluster. They are replicated in the log that holds the list of members.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap, SmallSet};
 
 /// The kinds of log commands and messages that every member can read.
 ///
@@ -45,11 +44,11 @@ pub struct ClusterState {
     /// No service may propose a command of a higher level.
     pub level: FeatureLevel,
     /// Nodes that get no new data or tasks, and whose data and tasks move elsewhere.
-    pub draining: BTreeSet<NodeId>,
+    pub draining: SmallSet<NodeId>,
     /// Nodes that announced a planned restart, each with the log index of its announcement.
-    pub restarting: BTreeMap<NodeId, u64>,
+    pub restarting: SmallMap<NodeId, u64>,
     /// Services whose data a restore has not written back yet.
-    pub unrestored: BTreeSet<String>,
+    pub unrestored: SmallSet<String>,
 }
 
 /// A change of the [`ClusterState`]. Applying one twice has the same effect as applying it once.

@@ -1,10 +1,9 @@
 //! A leader's followers, as far as all protocols treat them alike.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use synod_consensus::{Member, Peer};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 
 use crate::{Presence, Replica, Standing};
 
@@ -32,7 +31,7 @@ pub trait Followers {
     fn mark_removed(&mut self, replica: &Replica);
 }
 
-impl<P: FollowerProgress> Followers for BTreeMap<NodeId, P> {
+impl<P: FollowerProgress> Followers for SmallMap<NodeId, P> {
     fn standing(&self, node: NodeId) -> Option<Standing> {
         self.get(&node).map(P::standing)
     }
@@ -68,7 +67,7 @@ impl<P: FollowerProgress> Followers for BTreeMap<NodeId, P> {
 /// Updates a leader's followers from the membership. `new` creates the progress of a member that
 /// is new or has lost its data. A removed member is kept until it learns of its removal.
 pub fn follow_members<P: FollowerProgress>(
-    followers: &mut BTreeMap<NodeId, P>,
+    followers: &mut SmallMap<NodeId, P>,
     replica: &Replica,
     mut new: impl FnMut(&Member) -> P,
 ) {
@@ -83,7 +82,7 @@ pub fn follow_members<P: FollowerProgress>(
 
 /// The status of the followers that are members. `installs` is true for one that receives a snapshot.
 pub fn peers<P: FollowerProgress>(
-    followers: &BTreeMap<NodeId, P>,
+    followers: &SmallMap<NodeId, P>,
     installs: impl Fn(NodeId, &P) -> bool,
 ) -> Vec<Peer> {
     let members = followers.iter().filter(|(_, progress)| !progress.presence().is_leaving());

@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use synod_consensus::{Event, Index, Refusal};
-use synod_engine::{NodeId, Random, Token};
+use synod_engine::{NodeId, Random, SmallMap, Token};
 
 use crate::{Bounds, Forwarded};
 
@@ -224,7 +224,7 @@ pub type Receipt = (NodeId, u64, u64, Vec<Answer>);
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Lanes {
     /// The lanes of each follower, most recently used last.
-    used: BTreeMap<NodeId, VecDeque<Lane>>,
+    used: SmallMap<NodeId, VecDeque<Lane>>,
     answers: Vec<(Forwarded, Answer)>,
 }
 

@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 
 use synod_codec::hash_chained;
 use synod_consensus::{Batch, Epoch, Index, Payload};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 
 use crate::Answer;
 
@@ -23,7 +23,7 @@ pub struct Histories {
     /// For each index from 1 on: the chain of the committed entry, and the epoch that its leader was in
     /// when it was committed.
     committed: Vec<(u64, Epoch)>,
-    nodes: BTreeMap<NodeId, History>,
+    nodes: SmallMap<NodeId, History>,
 }
 
 /// One node's log, and the last index reported to its user.

@@ -13,12 +13,12 @@
 //! the step lets the lease expire. A pause after it only delays an answer that was correct while
 //! the read was pending.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use core::hash::{Hash, Hasher};
 use core::time::Duration;
 
 use synod_engine::quorum::Quorum;
-use synod_engine::{Instant, NodeId};
+use synod_engine::{Instant, NodeId, SmallMap};
 
 use crate::Timing;
 
@@ -71,7 +71,7 @@ pub struct Promises {
     /// Send time of each round whose promises may still be valid.
     sent: VecDeque<(u64, Instant)>,
     /// For each node, the time until which it is guaranteed not to vote.
-    until: BTreeMap<NodeId, Instant>,
+    until: SmallMap<NodeId, Instant>,
     /// Whether the leader released its lease for a leadership transfer.
     given_up: bool,
 }
@@ -81,7 +81,7 @@ impl Promises {
     pub fn new(timing: &Timing) -> Self {
         let lease = timing.lease;
         let lasting = timing.election_timeout_max();
-        Self { lease, lasting, sent: VecDeque::new(), until: BTreeMap::new(), given_up: false }
+        Self { lease, lasting, sent: VecDeque::new(), until: SmallMap::new(), given_up: false }
     }
 
     /// Whether leases are used.

@@ -9,11 +9,10 @@
 //! 2. A state that is known to differ is [kept](Standing::must_keep) before another replaces it. A driver
 //!    may omit that for a copy which catches up while an earlier state is kept.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use synod_consensus::{MemberRole, Membership};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 
 synod_engine::rules! {
     /// The rules that keep a wrong replica from erasing a right one.
@@ -77,7 +76,7 @@ impl Standing {
 pub fn judge(
     me: NodeId,
     members: &Membership,
-    reports: &BTreeMap<NodeId, Report>,
+    reports: &SmallMap<NodeId, Report>,
     rules: impl Rules,
 ) -> Agreement {
     let Some(own) = reports.get(&me) else { return Agreement::Inconclusive };

@@ -6,7 +6,6 @@
 //! Three nodes in one process, with a log each, on loopback. Each of the BUSY groups has IN_FLIGHT
 //! writers, which write 256 bytes at a time and wait for the answer.
 
-use std::collections::BTreeMap;
 use std::error::Error;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
@@ -16,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use synod_consensus::{Index, Outcome, RestoreError, Role, StateMachine};
-use synod_engine::{ClusterId, GroupId, NodeId};
+use synod_engine::{ClusterId, GroupId, NodeId, SmallMap};
 use synod_raft::{Config, Raft};
 use synod_runtime::{Handle, Node, NodeConfig, Oneshot, Seed, start_groups};
 
@@ -92,7 +91,7 @@ fn begin(dir: &Path, groups: u32) -> Result<Vec<SumNode>, Box<dyn Error>> {
     let addresses: Vec<SocketAddr> =
         ports.iter().map(TcpListener::local_addr).collect::<Result<_, _>>()?;
     drop(ports);
-    let peers: BTreeMap<_, _> = voters.into_iter().zip(addresses).collect();
+    let peers: SmallMap<_, _> = voters.into_iter().zip(addresses).collect();
     let mut nodes = Vec::new();
     for (node, address) in &peers {
         let home = dir.join(node.to_string());

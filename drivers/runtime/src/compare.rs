@@ -29,7 +29,6 @@ mod replace;
 mod rounds;
 pub(crate) mod worker;
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -37,7 +36,7 @@ use std::time::Duration;
 
 use prometheus_client::registry::Registry;
 use synod_consensus::Snapshot;
-use synod_engine::{GroupId, Instant, NodeId, Sound};
+use synod_engine::{GroupId, Instant, NodeId, SmallMap, Sound};
 use synod_replica::comparison::Standing;
 
 use crate::AnySeed;
@@ -158,7 +157,7 @@ pub(crate) enum Input {
 /// The core's state for all groups that are compared.
 pub(crate) struct Comparisons {
     pub(crate) board: Arc<Board>,
-    groups: BTreeMap<GroupSlot, Check>,
+    groups: SmallMap<GroupSlot, Check>,
     /// No group has a deadline before this time.
     deadline: Option<Instant>,
 }
@@ -200,7 +199,7 @@ impl Comparisons {
         registry: &mut Registry,
     ) -> io::Result<Self> {
         let board = Arc::new(Board::new(registry));
-        let mut groups = BTreeMap::new();
+        let mut groups = SmallMap::new();
         for (slot, seed) in seeds.iter().enumerate().filter(|(_, seed)| seed.service.is_compared())
         {
             let marker = Marker::new(dir, "rejected", seed.group, &net.identity);

@@ -9,7 +9,6 @@ pub(crate) mod links;
 mod request;
 pub(crate) mod stand_in;
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -17,7 +16,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use synod_consensus::Membership;
-use synod_engine::{FoundingId, NodeId, Sound};
+use synod_engine::{FoundingId, NodeId, SmallMap, Sound};
 use synod_founding::{Founder, Stage, State};
 use synod_io::sync::lock;
 use tokio::sync::watch;
@@ -47,7 +46,7 @@ struct Shared {
     founder: Mutex<Option<Founder>>,
     stage: watch::Sender<Stage>,
     witness: Mutex<Option<NodeId>>,
-    foreign: Mutex<BTreeMap<NodeId, (FoundingId, Instant)>>,
+    foreign: Mutex<SmallMap<NodeId, (FoundingId, Instant)>>,
 }
 
 /// The view of a node that takes no part in foundings.

@@ -1,13 +1,12 @@
 //! Tests of the runtime's support for standalone tools: leases that are kept, and names that move.
 
-use std::collections::BTreeMap;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod_consensus::Role;
-use synod_engine::{GroupId, NodeId};
+use synod_engine::{SmallMap, GroupId, NodeId};
 use synod_gossip::{self as gossip, Gossip};
 use synod_raft::Raft;
 use synod_runtime::{
@@ -61,7 +60,7 @@ async fn a_solo_node_follows_its_own_name_and_that_of_a_peer() {
     let endpoints = Endpoints::fixed_group(names.into()).resolver(resolver);
 
     let dir = tempfile::tempdir().unwrap();
-    let peers = BTreeMap::from([(NodeId(2), peer_at[0])]);
+    let peers = SmallMap::from([(NodeId(2), peer_at[0])]);
     let config = solo::Config::new(NodeId(1), CLUSTER, dir.path(), own_at[0], peers);
     let mut engine = gossip::Config::new(NodeId(1), [NodeId(1), NodeId(2)]);
     engine.round_ms = 20;

@@ -1,7 +1,6 @@
 //! Tests of links: a silent peer, one that sends only keepalives, one with a host name, and one
 //! that can dial but cannot be dialled.
 
-use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex};
@@ -14,7 +13,7 @@ use crate::members::change;
 use bytes::BytesMut;
 use synod_codec::frame;
 use synod_consensus::{Change, Contact, Index};
-use synod_engine::{GroupId, Incarnation, NodeId};
+use synod_engine::{SmallMap, GroupId, Incarnation, NodeId};
 use synod_raft::{Config, Raft};
 use synod_runtime::{Endpoints, NodeConfig, Oneshot, Resolver, Seed, StartError, start_at};
 use tempfile::TempDir;
@@ -113,7 +112,7 @@ async fn a_peer_is_found_by_its_name_once_that_has_an_address_at_which_it_answer
     let nodes = [1, 2].map(|node| {
         let mut config = config(node, dirs[node as usize - 1].path(), &addresses);
         let raft = raft(&config);
-        config.peers = BTreeMap::new();
+        config.peers = SmallMap::new();
         let found = found.clone();
         // The name is gone at first, as that of a machine that is down.
         let resolver = Resolver::of(move |name| {

@@ -1,6 +1,5 @@
 //! Tests of members that join and leave a running cluster without being in any configuration.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use crate::harness::{
     write,
 };
 use synod_consensus::{Change, Contact, Outcome, Refusal, Role};
-use synod_engine::NodeId;
+use synod_engine::{SmallMap, NodeId};
 use synod_runtime::{NodeConfig, Operation};
 use tempfile::TempDir;
 
@@ -44,7 +43,7 @@ impl World {
         let known = |node: &u64| (NodeId(*node), self.addresses[*node as usize - 1]);
         config.peers = match self.founders.contains(&node) {
             true => self.founders.iter().map(known).collect(),
-            false => BTreeMap::new(),
+            false => SmallMap::new(),
         };
         config.limits.departure_ms = 300;
         config.limits.redial_max_ms = 50;

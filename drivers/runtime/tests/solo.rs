@@ -1,6 +1,5 @@
 //! Tests of solo engines on real sockets and disks: Basic Paxos and gossip.
 
-use std::collections::BTreeMap;
 use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -10,7 +9,7 @@ use std::time::{Duration, Instant};
 use crate::faulty_disk::Rig;
 use bytes::BytesMut;
 use synod_codec::frame;
-use synod_engine::{ClusterId, Incarnation, NodeId, Token};
+use synod_engine::{SmallMap, ClusterId, Incarnation, NodeId, Token};
 use synod_gossip::{self as gossip, Gossip};
 use synod_paxos::Ballot;
 use synod_paxos::basic::{self, Event, Message, Paxos, Record, Request};
@@ -90,7 +89,7 @@ impl Member {
 }
 
 fn config(node: u64, dir: &Path, addresses: &[SocketAddr]) -> Config {
-    let peers: BTreeMap<_, _> = (1..).map(NodeId).zip(addresses.iter().copied()).collect();
+    let peers: SmallMap<_, _> = (1..).map(NodeId).zip(addresses.iter().copied()).collect();
     Config::new(NodeId(node), CLUSTER, dir, addresses[node as usize - 1], peers)
 }
 

@@ -15,7 +15,7 @@ mod network;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use synod_engine::{Engine, Invariants, NodeId, Random, Violation};
+use synod_engine::{Engine, Invariants, NodeId, Random, SmallSet, Violation};
 
 pub use agenda::{PendingTask, PendingTimer};
 pub use network::InFlight;
@@ -47,7 +47,7 @@ pub(crate) struct Manual {
     parted: BTreeSet<Pair>,
     /// Links that lose all messages without notifying either end.
     cut: BTreeSet<Pair>,
-    held_disks: BTreeSet<NodeId>,
+    held_disks: SmallSet<NodeId>,
     /// A generator that replaces those of all engines.
     pub(crate) shared_random: Option<Random>,
 }
@@ -187,7 +187,9 @@ where
 
     /// The number of records that wait for a sync, if the node's disk is held.
     pub fn held_records(&self, node: NodeId) -> Option<u64> {
-        self.world.manual.as_ref()?.held_disks.get(&node)?;
+        if !self.world.manual.as_ref()?.held_disks.contains(&node) {
+            return None;
+        }
         Some(self.nodes[self.world.index(node)? as usize].disk.at_risk())
     }
 

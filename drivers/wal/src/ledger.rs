@@ -5,10 +5,9 @@
 //! records in a segment, all of that group's bytes there count as live.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 use synod_codec::hash;
-use synod_engine::GroupId;
+use synod_engine::{GroupId, SmallMap};
 
 use crate::format::{Kind, RawRecord, first_record};
 
@@ -18,9 +17,9 @@ const SMALL_GROUP_BYTES: usize = 16 << 10;
 /// Live bytes per group and segment.
 #[derive(Default)]
 pub(crate) struct Ledger {
-    groups: BTreeMap<GroupId, Group>,
+    groups: SmallMap<GroupId, Group>,
     /// Live bytes per segment. Segments without live bytes have no entry.
-    segments: BTreeMap<u64, u64>,
+    segments: SmallMap<u64, u64>,
     live_bytes: u64,
 }
 
@@ -62,7 +61,7 @@ impl PositionSum {
 
 /// The records of each group that could be read in one segment.
 #[derive(Default)]
-pub(crate) struct Readable(BTreeMap<GroupId, PositionSum>);
+pub(crate) struct Readable(SmallMap<GroupId, PositionSum>);
 
 impl Ledger {
     /// Registers the group's next record and returns its position.
@@ -245,7 +244,7 @@ impl Group {
     }
 }
 
-fn release(segments: &mut BTreeMap<u64, u64>, segment: u64, bytes: u64) {
+fn release(segments: &mut SmallMap<u64, u64>, segment: u64, bytes: u64) {
     if let Some(live) = segments.get_mut(&segment) {
         *live -= bytes;
 

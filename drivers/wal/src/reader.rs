@@ -10,7 +10,7 @@ use std::io;
 use std::sync::{Arc, Mutex};
 
 use synod_codec::hash;
-use synod_engine::GroupId;
+use synod_engine::{GroupId, SmallMap};
 
 use crate::disk::{Disk, DiskFile};
 use crate::format::{BATCH_HEADER_BYTES, BatchHeader, SEGMENT_HEADER_BYTES, first_record};
@@ -26,7 +26,7 @@ pub struct Reader {
     log: u64,
     ledger: Arc<Mutex<Ledger>>,
     /// Recent read positions for each group, newest last.
-    cursors: BTreeMap<GroupId, Vec<Cursor>>,
+    cursors: SmallMap<GroupId, Vec<Cursor>>,
 }
 
 /// Maximum number of cursors per group. This many lagging followers can read without evicting each
@@ -44,7 +44,7 @@ struct Cursor {
 
 impl Reader {
     pub(crate) fn new(disk: Arc<dyn Disk>, log: u64, ledger: Arc<Mutex<Ledger>>) -> Self {
-        Self { disk, log, ledger, cursors: BTreeMap::new() }
+        Self { disk, log, ledger, cursors: SmallMap::new() }
     }
 
     /// Reads the payloads of the durable records of `group` from position `first` to `last`.

@@ -3,9 +3,8 @@
 //! Copying forward moves records but keeps their positions, so positions define the order.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
-use synod_engine::GroupId;
+use synod_engine::{GroupId, SmallMap};
 
 use crate::format::{Kind, RECORD_HEADER_BYTES, RawRecord};
 use crate::ledger::Ledger;
@@ -27,7 +26,7 @@ pub struct Entry {
 /// Live records as they are found.
 #[derive(Default)]
 pub(crate) struct Replay {
-    groups: BTreeMap<GroupId, Group>,
+    groups: SmallMap<GroupId, Group>,
 }
 
 #[derive(Default)]

@@ -5,12 +5,11 @@
 //! It has those of small groups in memory. The owner replaces the rest by checkpoints of the groups that
 //! [`Damage`] names.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};
 
 use synod_codec::hash;
-use synod_engine::GroupId;
+use synod_engine::{GroupId, SmallMap};
 use synod_io::fault::FaultKind;
 use synod_io::sync::lock;
 
@@ -46,9 +45,9 @@ pub(crate) struct ScrubState(Mutex<Segments>);
 #[derive(Default)]
 struct Segments {
     /// The segments that recovery would read, each up to its last durable batch.
-    needed: BTreeMap<u64, Older>,
+    needed: SmallMap<u64, Older>,
     /// The first damage that was found in each of them.
-    damaged: BTreeMap<u64, String>,
+    damaged: SmallMap<u64, String>,
 }
 
 /// The reason why a batch cannot be used.
@@ -165,7 +164,7 @@ impl Scrubber {
     /// The damage that has been found and is not repaired yet.
     #[must_use]
     pub fn damage(&self) -> Option<Damage> {
-        let (sequence, what) = lock(&self.scrub.0).damaged.clone().pop_last()?;
+        let (sequence, what) = lock(&self.scrub.0).damaged.clone().into_iter().next_back()?;
         let description = format!("{}/{what}", self.disk.path().display());
         Some(Damage { description, groups: lock(&self.ledger).groups_up_to(sequence) })
     }

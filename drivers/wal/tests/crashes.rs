@@ -1,9 +1,7 @@
 //! Crashes a log thousands of times, and compares each recovery with a model.
 
-use std::collections::BTreeMap;
-
 use crate::faulty::{Crash, FaultyDisk};
-use synod_engine::{GroupId, Random};
+use synod_engine::{GroupId, Random, SmallMap};
 use synod_wal::{Batch, Entry, Kind, Log, OpenError, Preparation, SyncError};
 
 use crate::damage::options;
@@ -11,7 +9,7 @@ use crate::damage::options;
 /// The live records of each group, as a log that loses nothing holds them.
 #[derive(Clone, Default, PartialEq, Debug)]
 struct Model {
-    groups: BTreeMap<GroupId, Vec<Entry>>,
+    groups: SmallMap<GroupId, Vec<Entry>>,
 }
 
 impl Model {

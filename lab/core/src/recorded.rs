@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use synod_engine::{NodeId, Violation};
+use synod_engine::{NodeId, SmallMap, Violation};
 use synod_sim::{EntryKind, Frame, PendingTask, Plan, Recording, Report, TextEntry, Verdict};
 
 use crate::cluster::{Cluster, Event, Flight, NodeStatus, Outcome, Timer};
@@ -55,7 +55,7 @@ struct Player {
     now: Duration,
     narrates: bool,
     in_flight: BTreeMap<u64, Flight>,
-    nodes: BTreeMap<NodeId, Node>,
+    nodes: SmallMap<NodeId, Node>,
 }
 
 #[derive(Default)]

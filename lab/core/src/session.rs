@@ -11,11 +11,10 @@ mod names;
 mod state;
 mod story;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::Value;
-use synod_engine::{NodeId, Violation};
+use synod_engine::{NodeId, SmallMap, Violation};
 use synod_error::ErrorMessage;
 use synod_sim::Verdict;
 
@@ -58,7 +57,7 @@ pub(crate) struct Session {
     guide: Option<Guide>,
     task: Option<Task>,
     /// The view of each node at the last `state`, and the different view before that.
-    views: BTreeMap<NodeId, (Value, Value)>,
+    views: SmallMap<NodeId, (Value, Value)>,
     /// The panic of the step that would follow the last one.
     halted: Option<String>,
     /// Whether new steps are narrated.
@@ -110,7 +109,7 @@ impl Session {
             story: Story::default(),
             guide: None,
             task: None,
-            views: BTreeMap::new(),
+            views: SmallMap::new(),
             halted: None,
             narrates: true,
             work_left,

@@ -1,12 +1,12 @@
 //! Basic Paxos with separate roles: two proposers, which also learn, a few acceptors, and
 //! optionally further learners.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
 use synod_engine::quorum::Voters;
-use synod_engine::{Engine, NodeId, Token, Violation, Without};
+use synod_engine::{Engine, NodeId, SmallSet, Token, Violation, Without};
 use synod_error::{ErrorMessage, bail};
 use synod_lab::{Action, Goal, Setting, Setup, SimOf, Spec, System};
 use synod_paxos::Ballot;
@@ -83,9 +83,9 @@ struct BasicPaxos {
 /// The answers that the acceptors have sent for one ballot, whether or not they arrived.
 #[derive(Default)]
 struct Support {
-    promised: BTreeSet<NodeId>,
+    promised: SmallSet<NodeId>,
     /// The acceptors by value. A ballot has several values only if a safety rule is removed.
-    accepted: BTreeMap<Value, BTreeSet<NodeId>>,
+    accepted: BTreeMap<Value, SmallSet<NodeId>>,
 }
 
 impl System for BasicPaxos {
@@ -98,7 +98,7 @@ impl System for BasicPaxos {
         let last_acceptor = PROPOSERS + setup.number("acceptors");
         let ids = || (1..=last_acceptor + setup.number("learners")).map(NodeId);
         let acceptors: Voters = (PROPOSERS + 1..=last_acceptor).map(NodeId).collect();
-        let proposers: BTreeSet<_> = (1..=PROPOSERS).map(NodeId).collect();
+        let proposers: SmallSet<_> = (1..=PROPOSERS).map(NodeId).collect();
         let config = |node| Config {
             proposers: proposers.clone(),
             learners: ids().filter(|node| !acceptors.contains(*node)).collect(),
@@ -158,7 +158,7 @@ impl System for BasicPaxos {
     }
 
     fn overview(&self, _: &SimOf<Self>) -> Json {
-        let is_majority = |nodes: &BTreeSet<NodeId>| nodes.len() >= self.acceptors.majority();
+        let is_majority = |nodes: &SmallSet<NodeId>| nodes.len() >= self.acceptors.majority();
         let accepted = self.ballots.values().flat_map(|support| &support.accepted);
         let mut chosen = Vec::new();
         for (value, _) in accepted.filter(|(_, nodes)| is_majority(nodes)) {

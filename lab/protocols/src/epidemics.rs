@@ -4,11 +4,10 @@ pub(crate) mod anti_entropy;
 pub(crate) mod rumors;
 pub(crate) mod swim;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallSet};
 use synod_lab::{Setting, Setup};
 use synod_sim::{Odds, Plan, Transport};
 
@@ -62,7 +61,7 @@ impl Curve {
 /// The progress of the latest update.
 #[derive(Default)]
 struct Spread {
-    informed: BTreeSet<NodeId>,
+    informed: SmallSet<NodeId>,
     /// Messages that carried the update.
     copies: u64,
     curve: Curve,

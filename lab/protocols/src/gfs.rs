@@ -10,10 +10,10 @@ mod master;
 mod message;
 mod node;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use synod_engine::{NodeId, Token, Unchecked, Violation};
+use synod_engine::{NodeId, SmallMap, Token, Unchecked, Violation};
 use synod_error::{ErrorMessage, bail};
 use synod_lab::{Action, Setup, SimOf, Spec, System, number, running, value};
 use synod_sim::{Entry, Sim, Transport};
@@ -93,7 +93,7 @@ fn state(sim: &SimOf<Gfs>, node: NodeId) -> Option<Node> {
 }
 
 /// The chunks on each chunkserver's disk.
-fn disks(sim: &SimOf<Gfs>) -> BTreeMap<NodeId, Chunks> {
+fn disks(sim: &SimOf<Gfs>) -> SmallMap<NodeId, Chunks> {
     let disk = |id| match state(sim, id) {
         Some(Node::Server(server)) => (id, server.chunks),
         _ => (id, Chunks::new()),
@@ -133,7 +133,7 @@ fn operation(name: &str, words: &[&str]) -> Result<Operation, ErrorMessage> {
 }
 
 impl Gfs {
-    fn lost_record(&self, disks: &BTreeMap<NodeId, Chunks>) -> Option<String> {
+    fn lost_record(&self, disks: &SmallMap<NodeId, Chunks>) -> Option<String> {
         self.acknowledged.iter().find_map(|(request, handle, offset)| {
             let has_it =
                 |disk| cells(disk, *handle).get(*offset).and_then(Cell::request) == Some(*request);
@@ -142,14 +142,14 @@ impl Gfs {
         })
     }
 
-    fn changed_snapshot(&self, disks: &BTreeMap<NodeId, Chunks>) -> Option<String> {
+    fn changed_snapshot(&self, disks: &SmallMap<NodeId, Chunks>) -> Option<String> {
         let mut frozen = self.frozen.iter();
         let (handle, _) =
             frozen.find(|(handle, old)| cells(&disks[&primary(**handle)], **handle) != *old)?;
         Some(format!("chunk {handle} changed after a snapshot had shared it"))
     }
 
-    fn duplicate(sim: &SimOf<Self>, disks: &BTreeMap<NodeId, Chunks>) -> Option<String> {
+    fn duplicate(sim: &SimOf<Self>, disks: &SmallMap<NodeId, Chunks>) -> Option<String> {
         let Some(Node::Master(master)) = state(sim, MASTER) else { return None };
         let handles = master.namespace.files.get(master::LOG)?;
         disks.iter().find_map(|(server, disk)| {
@@ -160,7 +160,7 @@ impl Gfs {
         })
     }
 
-    fn difference(sim: &SimOf<Self>, disks: &BTreeMap<NodeId, Chunks>) -> Option<String> {
+    fn difference(sim: &SimOf<Self>, disks: &SmallMap<NodeId, Chunks>) -> Option<String> {
         // Replicas differ for a moment in every mutation, and in every copy of a chunk.
         let is_busy = sim.engines().any(|(_, node)| node.is_changing_chunks());
         if is_busy || !sim.in_flight().is_empty() {

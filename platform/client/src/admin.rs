@@ -1,9 +1,8 @@
 //! Admin requests: the health of nodes, and changes of the cluster's state.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_lifecycle::{AdminReply, AdminRequest, ClusterCommand};
 use synod_net::named;
 use synod_tls::Connector;
@@ -49,7 +48,7 @@ impl Operator {
         nodes: &Nodes,
         request: &AdminRequest,
         most: Duration,
-    ) -> BTreeMap<NodeId, AdminReply> {
+    ) -> SmallMap<NodeId, AdminReply> {
         let mut asked = JoinSet::new();
         for node in nodes.iter() {
             let Ok(report) = &node.report else { continue };

@@ -4,10 +4,9 @@
 //! repeated, as in any failover. If it meets it at a second server, it may be the cause, and is given
 //! up at the next connection. A server that is back at once has not crashed, and does not count.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use tokio::time::Instant;
 
 /// Time that a server needs at least to restart.
@@ -15,7 +14,7 @@ const RESTART_TIME: Duration = Duration::from_secs(1);
 
 /// The time at which each server last broke off.
 #[derive(Debug, Default)]
-pub(crate) struct Breaks(BTreeMap<NodeId, Instant>);
+pub(crate) struct Breaks(SmallMap<NodeId, Instant>);
 
 impl Breaks {
     pub(crate) fn record(&mut self, server: NodeId) {

@@ -1,11 +1,10 @@
 //! Collects the status of all nodes of a cluster, starting from one address.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_api::wire::{NodeReport, Outcome, ServiceReport, write_services, write_status};
 use synod_consensus::{MAX_MEMBERS, Role};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallSet};
 use synod_tls::Connector;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -125,7 +124,7 @@ impl<'a> Survey<'a> {
         let Some(leader) = leader.max_by_key(|report| report.log.epoch) else {
             return Some(most.min(self.began + self.options.open_timeout()));
         };
-        let seen: BTreeSet<NodeId> = self.reports().map(|report| report.log.node).collect();
+        let seen: SmallSet<NodeId> = self.reports().map(|report| report.log.node).collect();
         let mut heard = leader.log.peers.iter().filter(|peer| peer.heard);
         if heard.any(|peer| !seen.contains(&peer.node)) {
             return Some(most);
@@ -134,7 +133,7 @@ impl<'a> Survey<'a> {
     }
 
     fn end(self) -> Vec<Surveyed> {
-        let mut seen = BTreeSet::new();
+        let mut seen = SmallSet::new();
         let nodes = self.nodes.into_iter().map(|(address, reports)| {
             let (report, services) = match reports.unwrap_or(Err(OpenError::Timeout)) {
                 Ok((report, services)) => (Ok(report), services),

@@ -4,7 +4,6 @@
 //! and adds its id, data directory and settings. Both refuse unknown keys. Flags and environment
 //! variables ([`Settings`]) override a node's file, or replace it.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read;
 use std::net::SocketAddr;
@@ -13,7 +12,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use synod_api::limits::MAX_COMMAND_BYTES;
 use synod_consensus::Contact;
-use synod_engine::{ClusterId, FoundingId, Incarnation, NodeId, Sound};
+use synod_engine::{ClusterId, FoundingId, Incarnation, NodeId, SmallMap, Sound};
 use synod_engines::settings::LogSettings;
 use synod_engines::{EngineName, Wired, with_engine};
 use synod_error::{ErrorMessage, bail, message};
@@ -295,7 +294,7 @@ impl Node {
     }
 
     /// The peer addresses of the other nodes, unresolved. Names are resolved at each dial.
-    pub fn peers(&self) -> BTreeMap<NodeId, String> {
+    pub fn peers(&self) -> SmallMap<NodeId, String> {
         let others = self.nodes.iter().filter(|member| member.id != self.id);
         others.map(|member| (NodeId(member.id), member.peer.clone())).collect()
     }
@@ -313,7 +312,7 @@ impl Node {
     }
 
     /// The client address of each node.
-    pub fn clients(&self) -> BTreeMap<NodeId, String> {
+    pub fn clients(&self) -> SmallMap<NodeId, String> {
         self.nodes.iter().map(|member| (NodeId(member.id), member.client.clone())).collect()
     }
 }
@@ -374,7 +373,7 @@ pub fn is_host_and_port(address: &str) -> bool {
 }
 
 fn check_nodes(path: &Path, nodes: &[Member]) -> Result<()> {
-    let mut seen = BTreeMap::new();
+    let mut seen = SmallMap::new();
     for node in nodes {
         let http = node.http.iter().filter(|http| **http != node.client);
         for address in [&node.client, &node.peer].into_iter().chain(http) {

@@ -3,11 +3,10 @@
 //! A TCP retransmission arrives two or three round trips late. With timeouts shorter than a few
 //! round trips, packet loss causes repeated elections although no node is down.
 
-use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use synod_engine::{NodeId, Sound};
+use synod_engine::{NodeId, SmallMap, Sound};
 use synod_engines::settings::LogSettings;
 use synod_engines::{EngineName, Wired, with_engine};
 use synod_log::Part;
@@ -22,7 +21,7 @@ pub struct Distance {
     /// The log's leader timeout.
     leader_timeout: Duration,
     /// The round-trip time of the last warning about each peer.
-    warned: Mutex<BTreeMap<NodeId, Duration>>,
+    warned: Mutex<SmallMap<NodeId, Duration>>,
 }
 
 impl Distance {

@@ -1,12 +1,11 @@
 //! Runs a whole local cluster: locks its directory and starts its nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use synod_client::{Options, Surveyed, ask_admin, survey};
 use synod_consensus::Role;
-use synod_engine::ClusterId;
+use synod_engine::{ClusterId, SmallMap, SmallSet};
 use synod_lifecycle::{AdminReply, AdminRequest, FeatureLevel};
 use synod_runtime::Founding;
 use synod_tls::Connector;
@@ -74,7 +73,7 @@ impl Local {
     }
 
     /// The services that wait for `synod restore --into`.
-    pub async fn unrestored(&self) -> BTreeSet<String> {
+    pub async fn unrestored(&self) -> SmallSet<String> {
         let options =
             Options { cluster: Some(ClusterId(self.described.cluster)), ..Options::default() };
         for node in &self.described.nodes {
@@ -83,7 +82,7 @@ impl Local {
                 return health.cluster.unrestored;
             }
         }
-        BTreeSet::new()
+        SmallSet::new()
     }
 
     /// Writes the founding of the nodes in `dir` into its `cluster.toml`, so that copies of that file
@@ -94,7 +93,7 @@ impl Local {
             let node = Node::read(&layout::node_file(dir, member.id)).ok()?;
             Founding::stored(&node.dir).ok().flatten()
         });
-        let foundings = BTreeSet::from_iter(stored);
+        let foundings = SmallSet::from_iter(stored);
         match foundings.first() {
             Some(&id) if foundings.len() == 1 && self.described.founding != Some(id) => {
                 Cluster::write_founding(&dir.join(layout::CLUSTER_FILE), id)
@@ -126,7 +125,7 @@ fn check_founding(dir: &Path, described: &Cluster) -> Result<()> {
 /// Waits as [`Local::ready`] does, for the nodes with these processes.
 pub(crate) fn ready(
     described: &Cluster,
-    pids: BTreeMap<u64, u32>,
+    pids: SmallMap<u64, u32>,
     services: Services,
     connector: &Connector,
 ) -> impl Future<Output = u64> + use<> {

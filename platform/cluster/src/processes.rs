@@ -1,12 +1,12 @@
 //! Starts, monitors and stops the node processes of a local cluster.
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use synod_engine::SmallMap;
 use synod_io::process::{Child, Monitor, Signal, describe_exit, die_with_parent};
 use tokio::process::Command;
 use tokio::sync::mpsc;
@@ -66,7 +66,7 @@ pub struct Processes {
     dir: PathBuf,
     program: Program,
     restart: bool,
-    running: BTreeMap<u64, Monitor>,
+    running: SmallMap<u64, Monitor>,
     started: usize,
     exits: mpsc::Receiver<Ended>,
     exit_sender: mpsc::Sender<Ended>,
@@ -88,7 +88,7 @@ impl Processes {
     /// Creates an empty set for the cluster in `dir`. With `restart`, killed nodes are restarted.
     pub fn new(dir: &Path, program: Program, restart: bool) -> Self {
         let (exit_sender, exits) = mpsc::channel(16);
-        let (dir, running) = (dir.to_owned(), BTreeMap::new());
+        let (dir, running) = (dir.to_owned(), SmallMap::new());
         Self { dir, program, restart, running, started: 0, exits, exit_sender }
     }
 
@@ -145,7 +145,7 @@ impl Processes {
     }
 
     /// The processes of all nodes that run.
-    pub fn pids(&self) -> BTreeMap<u64, u32> {
+    pub fn pids(&self) -> SmallMap<u64, u32> {
         self.running.iter().map(|(node, child)| (*node, child.pid())).collect()
     }
 

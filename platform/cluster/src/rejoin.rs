@@ -19,12 +19,12 @@ mod last_members;
 mod record;
 mod successor;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_client::{Nodes, Operator, Options};
 use synod_consensus::Status;
 use synod_consensus::rejoin::confirmed_leader;
+use synod_engine::SmallSet;
 
 use crate::config::{Node, STORE};
 pub use damaged::{Damaged, report_damage};
@@ -39,7 +39,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT_MS: u64 = 5_000;
 
 /// An operator whose time limit starts now.
-fn operator(config: &Node, addresses: &BTreeSet<String>) -> Operator {
+fn operator(config: &Node, addresses: &SmallSet<String>) -> Operator {
     let cluster = Some(config.cluster());
     let options = Options { cluster, timeout_ms: REQUEST_TIMEOUT_MS, ..Options::default() };
     Operator::new(addresses.iter().cloned(), options)
@@ -53,7 +53,7 @@ struct Groups<'a> {
 
 impl<'a> Groups<'a> {
     fn of(nodes: &'a Nodes, services: impl Iterator<Item = &'a str>) -> Self {
-        let others = BTreeSet::from_iter(services.filter(|name| *name != STORE));
+        let others = SmallSet::from_iter(services.filter(|name| *name != STORE));
         let names = Vec::from_iter([STORE].into_iter().chain(others));
         let leader = |name: &&str| {
             let reports = nodes.iter().flat_map(|node| &node.services);

@@ -11,6 +11,7 @@ use std::time::Duration;
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 use synod_client::{Options, status_of, survey};
+use synod_engine::SmallMap;
 use tokio::time::sleep;
 
 use crate::config::{AUTH, Cluster, Member, Node, Setting};
@@ -82,7 +83,7 @@ pub async fn take_removed(dir: &Path, cluster: &mut Cluster) -> Result<Vec<u64>>
 pub async fn start_missing(dir: &Path, cluster: &Cluster) -> Result<BTreeMap<u64, u32>> {
     let connector = cluster.own_connector()?;
     let options = Options::default();
-    let mut pids = BTreeMap::new();
+    let mut pids = SmallMap::new();
     let mut started = BTreeMap::new();
     for member in &cluster.nodes {
         // The request for a node that runs is never read, so no earlier check can be outdated.

@@ -1,13 +1,12 @@
 //! Reads the states of a stopped node, without changing its directory.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use synod_consensus::{Index, Membership, Payload, Snapshot};
-use synod_engine::GroupId;
+use synod_engine::{GroupId, SmallMap};
 use synod_engines::EngineName;
 use synod_runtime::restore::stored_records;
 use synod_runtime::{Frozen, HostedState, Lock, read_snapshot};
@@ -26,7 +25,7 @@ pub struct StoredLog {
 impl StoredLog {
     /// Reads the groups that run on `engine`, have members, and are not switched off.
     /// The error is a message for the operator, if the log is unreadable or damaged.
-    pub fn read_all(lock: &Lock, engine: EngineName) -> Result<BTreeMap<GroupId, Self>, String> {
+    pub fn read_all(lock: &Lock, engine: EngineName) -> Result<SmallMap<GroupId, Self>, String> {
         let kinds = lock.groups().map_err(|error| error.to_string())?;
         let mut groups = stored_records(lock).map_err(|error| error.to_string())?;
         // The first release did not name its only group.
@@ -34,7 +33,7 @@ impl StoredLog {
             kinds.get(group).is_none_or(|kind| kind.is_on && kind.log == engine.name())
         });
 
-        let mut logs = BTreeMap::new();
+        let mut logs = SmallMap::new();
         for (group, records) in groups {
             let records = Vec::from_iter(records.iter().map(Vec::as_slice));
             let history =

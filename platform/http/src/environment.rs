@@ -1,10 +1,10 @@
 //! The cluster and the disk around the services of a node.
 
-use std::collections::BTreeSet;
 use std::future::pending;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
+use synod_engine::SmallSet;
 use synod_lifecycle::ClusterState;
 use synod_runtime::DiskReserve;
 use tokio::sync::watch;
@@ -59,7 +59,7 @@ impl Environment {
         self.0.get().filter(|attached| !attached.is_restored).map(|attached| &attached.cluster)
     }
 
-    pub(crate) fn unrestored(&self) -> BTreeSet<String> {
+    pub(crate) fn unrestored(&self) -> SmallSet<String> {
         self.restoring().map(|cluster| cluster.borrow().unrestored.clone()).unwrap_or_default()
     }
 

@@ -1,10 +1,9 @@
 //! Puts each question of an operator command to the [`Lifecycle`](crate::Lifecycle) of every service.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_io::task::next_tick;
 use synod_lifecycle::{ClusterState, Departure, FeatureLevel, NodeHealth, Problem, ServiceHealth};
 use synod_rights::{CLUSTER, Kind, Names};
@@ -47,7 +46,7 @@ impl HttpServer {
         &self,
         node: NodeId,
         caller: &Caller,
-    ) -> BTreeMap<String, Option<Departure>> {
+    ) -> SmallMap<String, Option<Departure>> {
         let ask = async |hosted: &Hosted| {
             let name = hosted.service.name();
             let answer = timeout(ANSWER_TIMEOUT, hosted.lifecycle.departure(node)).await;
@@ -104,7 +103,7 @@ impl HttpServer {
         }
     }
 
-    pub(crate) async fn service_health(&self) -> BTreeMap<String, ServiceHealth> {
+    pub(crate) async fn service_health(&self) -> SmallMap<String, ServiceHealth> {
         let Common { node, environment, usage, rejoin, backups, .. } = &*self.common;
         let ask = async |hosted: &Hosted| {
             let (name, mut report) = (hosted.service.name(), ServiceHealth::default());

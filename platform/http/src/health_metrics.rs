@@ -1,6 +1,5 @@
 //! Publishes the health of all services in `/metrics`.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
@@ -8,18 +7,19 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::gauge::ConstGauge;
+use synod_engine::SmallMap;
 use synod_io::sync::lock;
 use synod_lifecycle::{FeatureLevel, ServiceHealth, Severity};
 
 /// The feature level and the health of each service, as of the latest scrape.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct HealthMetrics(Arc<Mutex<(FeatureLevel, BTreeMap<String, ServiceHealth>)>>);
+pub(crate) struct HealthMetrics(Arc<Mutex<(FeatureLevel, SmallMap<String, ServiceHealth>)>>);
 
 /// The labels of one series, and its value.
 type Series<'a> = (Vec<(&'a str, &'a str)>, u64);
 
 impl HealthMetrics {
-    pub(crate) fn update(&self, level: FeatureLevel, services: BTreeMap<String, ServiceHealth>) {
+    pub(crate) fn update(&self, level: FeatureLevel, services: SmallMap<String, ServiceHealth>) {
         *lock(&self.0) = (level, services);
     }
 }
@@ -44,7 +44,7 @@ impl Collector for HealthMetrics {
             vec![(vec![], level.0.into())],
         )?;
         let (mut counts, mut kinds, mut used, mut reclaimable) =
-            (vec![], BTreeMap::new(), vec![], vec![]);
+            (vec![], SmallMap::new(), vec![], vec![]);
         for (name, ServiceHealth { health, disk, .. }) in services {
             let service = ("service", name.as_str());
             for severity in [Severity::Warning, Severity::Error] {

@@ -9,7 +9,6 @@
 //!
 //! Next: `pages`, the routes of every node; [`RequestContext`], the context of a service's requests.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::net::Ipv4Addr;
 use std::pin::Pin;
@@ -21,7 +20,7 @@ use axum::extract::DefaultBodyLimit;
 use axum::http::StatusCode;
 use axum::middleware::{from_fn, from_fn_with_state};
 use prometheus_client::registry::Registry;
-use synod_engine::{ClusterId, NodeId};
+use synod_engine::{ClusterId, NodeId, SmallMap};
 use synod_net::http::Client;
 use synod_runtime::{MemoryQuota, NodeStatus};
 use synod_tls::Tls;
@@ -118,7 +117,7 @@ pub struct ConsoleRoutes {
 pub struct HttpServer {
     pub(crate) common: Arc<Common>,
     pub(crate) services: Services,
-    pub(crate) nodes: Arc<BTreeMap<NodeId, NodeAddresses>>,
+    pub(crate) nodes: Arc<SmallMap<NodeId, NodeAddresses>>,
     /// The routes that are for operators.
     operated: Router,
     pub(crate) console: Arc<ConsoleRoutes>,
@@ -228,7 +227,7 @@ impl HttpServer {
     }
 
     /// The HTTP address of each member, where it is known.
-    pub fn http_addresses(&self) -> BTreeMap<NodeId, String> {
+    pub fn http_addresses(&self) -> SmallMap<NodeId, String> {
         let members = pages::list_members(self).into_iter();
         members.filter_map(|member| Some((NodeId(member.node), member.http?))).collect()
     }
@@ -256,7 +255,7 @@ impl HttpServer {
     }
 
     /// Sets the addresses of the nodes, for forwarding requests to the leader.
-    pub fn located(self, nodes: BTreeMap<NodeId, NodeAddresses>) -> Self {
+    pub fn located(self, nodes: SmallMap<NodeId, NodeAddresses>) -> Self {
         Self { nodes: Arc::new(nodes), ..self }
     }
 

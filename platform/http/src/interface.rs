@@ -1,11 +1,10 @@
 //! The calls of services and of the node that [`HttpServer`] passes to one of its parts.
 
-use std::collections::BTreeSet;
 use std::future::pending;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use synod_engine::{FoundingId, NodeId};
+use synod_engine::{FoundingId, NodeId, SmallSet};
 use synod_io::clock::History;
 use synod_lifecycle::ClusterState;
 use synod_runtime::{Comparison, DiskReserve, Health, NodeControl};
@@ -44,7 +43,7 @@ impl HttpServer {
     }
 
     /// The services that wait for their data.
-    pub fn unrestored(&self) -> BTreeSet<String> {
+    pub fn unrestored(&self) -> SmallSet<String> {
         self.common.environment.unrestored()
     }
 

@@ -1,6 +1,5 @@
 //! The registry behind `/metrics`.
 
-use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use axum::http::{HeaderMap, StatusCode, header};
@@ -8,6 +7,7 @@ use axum::response::{IntoResponse, Response};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use synod_engine::SmallMap;
 use synod_io::sync::{inspect, lock};
 use synod_lifecycle::{FeatureLevel, ServiceHealth};
 use synod_runtime::MemoryQuota;
@@ -30,7 +30,7 @@ pub(crate) struct Sample {
     pub(crate) is_ready: bool,
     pub(crate) disk_size_bytes: u64,
     pub(crate) level: FeatureLevel,
-    pub(crate) services: BTreeMap<String, ServiceHealth>,
+    pub(crate) services: SmallMap<String, ServiceHealth>,
 }
 
 impl Metrics {

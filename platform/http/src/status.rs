@@ -1,9 +1,8 @@
 //! The documents of `/status` and `/members`, for the node that writes them and for all readers.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use synod_engine::SmallMap;
 use synod_lifecycle::Problem;
 use synod_runtime::PeerVersion;
 
@@ -41,7 +40,7 @@ pub struct Status {
     /// The release of the node's program.
     pub version: String,
     pub uptime_ms: u64,
-    pub services: BTreeMap<String, ServiceStatus>,
+    pub services: SmallMap<String, ServiceStatus>,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use synod_codec::{decode, to_vec};
 use synod_consensus::{Index, Refusal, RestoreError, Role, StateMachine};
-use synod_engine::{ClusterId, NodeId};
+use synod_engine::{SmallMap, ClusterId, NodeId};
 use synod_io::sync::lock;
 use synod_raft::{Config, Raft};
 use synod_runtime::{Node, NodeConfig, Oneshot, Operation, Outcome, start};
@@ -110,7 +110,7 @@ impl Cluster {
         let free: Vec<_> =
             (0..size).map(|_| Free::bind(SocketAddr::from((ip, 0))).unwrap()).collect();
         let ids = (1..=size).map(NodeId);
-        let peers: BTreeMap<_, _> =
+        let peers: SmallMap<_, _> =
             ids.clone().zip(free.iter().map(|free| free.local_addr().unwrap())).collect();
         let (mut https, mut listeners) = (BTreeMap::new(), BTreeMap::new());
         for id in 1..=size {

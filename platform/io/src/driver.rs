@@ -5,10 +5,9 @@
 //! is therefore ever held. Replicated logs, which overlap syncs with other work, need
 //! `synod-runtime` instead.
 
-use std::collections::BTreeMap;
 use std::time::Instant;
 
-use synod_engine::{Context, Effect, Engine, Input, Random, TaskId, To, Token};
+use synod_engine::{Context, Effect, Engine, Input, Random, SmallMap, TaskId, To, Token};
 
 /// An [`Effect`] that the caller performs.
 pub enum Action<E: Engine> {
@@ -27,7 +26,7 @@ pub struct Driver<E: Engine> {
     engine: E,
     random: Random,
     started: Instant,
-    timers: BTreeMap<E::Timer, Instant>,
+    timers: SmallMap<E::Timer, Instant>,
     /// The effects of the current step. Kept between steps to reuse the allocation.
     effects: Vec<Effect<E>>,
     actions: Vec<Action<E>>,
@@ -40,7 +39,7 @@ impl<E: Engine> Driver<E> {
             engine,
             random: Random::new(seed),
             started: Instant::now(),
-            timers: BTreeMap::new(),
+            timers: SmallMap::new(),
             effects: Vec::new(),
             actions: Vec::new(),
         };

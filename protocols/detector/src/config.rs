@@ -1,9 +1,7 @@
 //! The settings of a member.
 
-use alloc::collections::BTreeSet;
-
 use bytes::Bytes;
-use synod_engine::{ConfigError, NodeId, Sound};
+use synod_engine::{ConfigError, NodeId, SmallSet, Sound};
 
 use crate::Member;
 
@@ -15,7 +13,7 @@ pub struct Config<R = Sound> {
     /// This node's address for its peers: opaque bytes, at most [`Member::MAX_ADDRESS_BYTES`].
     pub address: Bytes,
     /// Nodes to contact at startup, and again while they are not alive. May include this node.
-    pub seeds: BTreeSet<NodeId>,
+    pub seeds: SmallSet<NodeId>,
     /// The protocol period: one member is probed this often.
     pub period_ms: u64,
     /// Timeout of a direct probe, after which relays are asked. Should exceed the usual round trip.

@@ -1,9 +1,8 @@
 //! The invariant checker for membership.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 
-use synod_engine::{Effect, Engine, Invariants, NodeId, Sometimes, Stepped, Violation};
+use synod_engine::{Effect, Engine, Invariants, NodeId, SmallMap, Sometimes, Stepped, Violation};
 
 use crate::message::size_bytes;
 use crate::{Event, Health, Member, Rules, Swim};
@@ -12,9 +11,9 @@ use crate::{Event, Health, Member, Rules, Swim};
 #[derive(Clone, Debug, Default)]
 pub struct Sanity {
     /// The highest incarnation that each node has reached, across restarts.
-    reached: BTreeMap<NodeId, u64>,
+    reached: SmallMap<NodeId, u64>,
     /// The state of each member that each node last reported since its last restart.
-    beliefs: BTreeMap<NodeId, BTreeMap<NodeId, (u64, Health)>>,
+    beliefs: SmallMap<NodeId, SmallMap<NodeId, (u64, Health)>>,
 }
 
 impl Sanity {

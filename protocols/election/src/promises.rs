@@ -1,19 +1,18 @@
 //! The invariants that all standalone elections share, checked on the events that local users
 //! receive.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 
 use synod_consensus::Epoch;
-use synod_engine::{NodeId, Violation, ensure};
+use synod_engine::{NodeId, SmallMap, Violation, ensure};
 
 use crate::{Event, Leadership};
 
 /// Checks "One leader per epoch" and "Epochs rise".
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct LeadershipCheck {
-    leaders: BTreeMap<Epoch, NodeId>,
-    last: BTreeMap<NodeId, Leadership>,
+    leaders: SmallMap<Epoch, NodeId>,
+    last: SmallMap<NodeId, Leadership>,
     leaders_return: bool,
 }
 

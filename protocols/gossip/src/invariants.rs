@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 
 use bytes::Bytes;
-use synod_engine::{Effect, Invariants, NodeId, Sometimes, Stepped, Violation};
+use synod_engine::{Effect, Invariants, NodeId, SmallMap, Sometimes, Stepped, Violation};
 
 use crate::{Event, Gossip, Message, Rules, Rumor, RumorId};
 
@@ -15,14 +15,14 @@ pub struct Sanity {
     max_packet_bytes: usize,
     started: BTreeMap<RumorId, Bytes>,
     /// The rumors that each node has received since its last restart and has not evicted.
-    received: BTreeMap<NodeId, BTreeSet<RumorId>>,
+    received: SmallMap<NodeId, BTreeSet<RumorId>>,
 }
 
 impl Sanity {
     /// Creates a checker for nodes with these limits.
     #[must_use]
     pub fn new(max_rumors: usize, max_packet_bytes: usize) -> Self {
-        Self { max_rumors, max_packet_bytes, started: BTreeMap::new(), received: BTreeMap::new() }
+        Self { max_rumors, max_packet_bytes, started: BTreeMap::new(), received: SmallMap::new() }
     }
 
     fn received(&mut self, node: NodeId, rumor: &Rumor) -> Result<(), Violation> {

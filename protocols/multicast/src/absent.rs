@@ -5,9 +5,7 @@
 //! partition therefore heals soon after it ends, and a node that never returns costs about a
 //! hundred messages on the first day and a few per day after that.
 
-use alloc::collections::BTreeMap;
-
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 
 /// Minimum pause between two attempts to contact a node, in heartbeats.
 const LEAST_PAUSE: u64 = 2;
@@ -21,7 +19,7 @@ const MOST: usize = 256;
 /// The nodes to contact, and the heartbeat count that schedules the attempts.
 #[derive(Clone, Hash)]
 pub(crate) struct Absent {
-    nodes: BTreeMap<NodeId, Away>,
+    nodes: SmallMap<NodeId, Away>,
     beats: u64,
 }
 

@@ -6,11 +6,11 @@
 //! those that it lacks. A node that lacks none is ready. The next view begins when all are ready.
 //! Any message sent in the next view proves that they were.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallSet};
 
 use crate::{Flush, Member, Runs, ViewId};
 
@@ -96,14 +96,14 @@ impl Change {
     }
 
     /// The first member from each of the views that merge. Empty if all members come from the same view.
-    pub(crate) fn reporters(&self) -> BTreeSet<NodeId> {
+    pub(crate) fn reporters(&self) -> SmallSet<NodeId> {
         let mut firsts = BTreeMap::new();
         for (member, flush) in self.members.iter().zip(&self.flushes) {
             if let Some(flush) = flush {
                 firsts.entry(flush.view).or_insert(member.node);
             }
         }
-        if firsts.len() > 1 { firsts.into_values().collect() } else { BTreeSet::new() }
+        if firsts.len() > 1 { firsts.into_values().collect() } else { SmallSet::new() }
     }
 
     /// The reports, by members that come from `view`, of which packets they have from its member

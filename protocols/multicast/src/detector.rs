@@ -4,7 +4,7 @@
 //! resumes, so it does not suspect the others. The timeout adapts to earlier silences that ended:
 //! it grows on a network with much loss or delay.
 
-use alloc::collections::BTreeMap;
+use synod_engine::SmallMap;
 
 use crate::Member;
 
@@ -17,7 +17,7 @@ const FORGETS_EVERY: u32 = 50;
 /// The silence counters of each member.
 #[derive(Clone, Default, Hash)]
 pub(crate) struct Detector {
-    peers: BTreeMap<Member, Peer>,
+    peers: SmallMap<Member, Peer>,
 }
 
 #[derive(Clone, Copy, Default, Hash)]

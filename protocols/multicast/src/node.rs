@@ -1,6 +1,6 @@
 //! The member engine: the dispatch table, and the work at the end of each batch of inputs.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::convert::Infallible;
@@ -8,7 +8,7 @@ use core::hash::{Hash, Hasher};
 
 use synod_engine::{
     Context, Corrupt, Engine, Incarnation, Input, Instant, Narrative, NoRecord, NodeId, Scene,
-    Sound,
+    SmallMap, Sound,
 };
 
 use crate::absent::Absent;
@@ -175,7 +175,7 @@ impl<R: Rules> Multicast<R> {
     /// By sender, the number of messages that were sent since this member joined and that catch-up could not bring.
     /// Always empty if [`Config::past_messages`] is 0. An [`Event::Lost`] follows each increase.
     #[must_use]
-    pub fn missed(&self) -> &BTreeMap<NodeId, u64> {
+    pub fn missed(&self) -> &SmallMap<NodeId, u64> {
         self.past.missed()
     }
 

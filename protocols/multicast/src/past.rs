@@ -6,12 +6,12 @@
 //!
 //! A view can end before the catch-up does. Every member that still awaited a summary then sends its own in the next view.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap, SmallSet};
 
 use crate::received::Received;
 use crate::{Event, Member, Rules};
@@ -27,11 +27,11 @@ const MAX_SUMMARY_SENDERS: usize = 256;
 pub(crate) struct Past {
     recent: VecDeque<Recorded>,
     /// For each sender, the value of `clock` at its last activity, and its messages.
-    senders: BTreeMap<Member, (u64, Received)>,
+    senders: SmallMap<Member, (u64, Received)>,
     clock: u64,
     /// Members whose summary has not arrived in this view yet.
-    awaited: BTreeSet<NodeId>,
-    missed: BTreeMap<NodeId, u64>,
+    awaited: SmallSet<NodeId>,
+    missed: SmallMap<NodeId, u64>,
 }
 
 #[derive(Clone, Hash, Serialize, Deserialize)]
@@ -86,7 +86,7 @@ impl Past {
     }
 
     /// The number of missed messages of each sender.
-    pub(crate) fn missed(&self) -> &BTreeMap<NodeId, u64> {
+    pub(crate) fn missed(&self) -> &SmallMap<NodeId, u64> {
         &self.missed
     }
 
@@ -96,7 +96,7 @@ impl Past {
         rules: impl Rules,
         me: Member,
         members: &[Member],
-        reporters: BTreeSet<NodeId>,
+        reporters: SmallSet<NodeId>,
         max_bytes: usize,
     ) -> Vec<Bytes> {
         let was_interrupted = !self.awaited.is_empty() && rules.catch_up_is_repeated();
@@ -182,7 +182,7 @@ impl Past {
 
     /// Updates the counts of missed messages. Returns an event for each sender whose count grew.
     fn count_missed(&mut self) -> Vec<Event> {
-        let (mut missed, mut latest) = (BTreeMap::<NodeId, u64>::new(), BTreeMap::new());
+        let (mut missed, mut latest) = (SmallMap::<NodeId, u64>::new(), SmallMap::new());
         for (sender, (_, received)) in &self.senders {
             for gap in received.missed() {
                 let count = missed.entry(sender.node).or_default();

@@ -3,13 +3,12 @@
 //!
 //! Core's [`Histories`] tracks the contents of the logs.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use synod_consensus::{Batch, Event, Index, MemberRole};
-use synod_engine::{Effect, NodeId, Sometimes, Stepped, To, Violation};
+use synod_engine::{Effect, NodeId, SmallMap, SmallSet, Sometimes, Stepped, To, Violation};
 use synod_log::{ForwardedIndexes, Histories};
 
 use crate::role::Role;
@@ -19,16 +18,16 @@ use crate::{AppendResult, Message, Raft, Record, Rules, Term};
 #[derive(Clone, Hash, Debug, Default)]
 pub struct Invariants {
     /// The leader of each term.
-    leaders: BTreeMap<Term, NodeId>,
+    leaders: SmallMap<Term, NodeId>,
     /// The history of all logs and commits.
     histories: Histories,
-    nodes: BTreeMap<NodeId, Node>,
+    nodes: SmallMap<NodeId, Node>,
     /// The vote that each node sent in each term, kept across crashes.
-    votes: BTreeMap<(Term, NodeId), NodeId>,
+    votes: SmallMap<(Term, NodeId), NodeId>,
     /// The index that a leader assigned to each forwarded proposal.
     forwarded: ForwardedIndexes,
     /// Leaders that are hibernating.
-    resting: BTreeSet<NodeId>,
+    resting: SmallSet<NodeId>,
 }
 
 /// A node's state at its last check.

@@ -3,13 +3,12 @@
 //!
 //! Core's [`Histories`] tracks the contents of the histories.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use synod_consensus::{Batch, Epoch, Event, Index};
-use synod_engine::{Effect, NodeId, Sometimes, Stepped, To, Violation, When};
+use synod_engine::{Effect, NodeId, SmallMap, Sometimes, Stepped, To, Violation, When};
 use synod_log::{ForwardedIndexes, Histories};
 
 use crate::role::Role;
@@ -19,13 +18,13 @@ use crate::{Message, Record, Rules, Zab};
 #[derive(Clone, Hash, Debug, Default)]
 pub struct Invariants {
     /// The leader of each epoch.
-    leaders: BTreeMap<Epoch, NodeId>,
+    leaders: SmallMap<Epoch, NodeId>,
     /// The history of all logs and commits.
     histories: Histories,
-    nodes: BTreeMap<NodeId, Node>,
+    nodes: SmallMap<NodeId, Node>,
     /// For each epoch and node, the leader to which the node sent its acceptance. Kept across
     /// crashes.
-    accepted: BTreeMap<(Epoch, NodeId), NodeId>,
+    accepted: SmallMap<(Epoch, NodeId), NodeId>,
     /// The index that a leader assigned to each forwarded proposal.
     forwarded: ForwardedIndexes,
 }

@@ -3,7 +3,6 @@
 //! The file is a series of frames with checksums: a [`Header`], the chunks of a snapshot, and an empty
 //! frame. The frames are numbered in their field `group`.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -15,7 +14,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_codec::frame;
 use synod_consensus::{Epoch, Index, Membership, RestoreError, StateMachine};
-use synod_engine::ClusterId;
+use synod_engine::{SmallMap, ClusterId};
 use synod_io::file::{Replacement, create_dir_durably, rename_durably};
 use synod_io::sync::lock;
 use synod_net::Framed;
@@ -122,7 +121,7 @@ pub(super) fn restore(config: &Config, path: &Path) -> io::Result<()> {
     let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let settings = NodeConfig {
         engine: config.log.engine.written(),
-        ..NodeConfig::new(config.id, cluster, &partial, nowhere, BTreeMap::new())
+        ..NodeConfig::new(config.id, cluster, &partial, nowhere, SmallMap::new())
     };
     let state = Frozen::of(&Backup(path.into()), index.max(Index(1)), Epoch(0));
     let founders = Arc::new(Membership::founded_by(&[config.id].into_iter().collect()));

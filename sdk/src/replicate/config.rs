@@ -1,13 +1,12 @@
 //! The settings of a node, and the choice of its log.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use synod_consensus::StateMachine;
-use synod_engine::{ConfigError, GroupId, NodeId, Sound};
+use synod_engine::{ConfigError, GroupId, NodeId, SmallMap, Sound};
 use synod_engines::EngineName;
 use synod_log::{Bounds, Part, Timing};
 use synod_runtime::{AnySeed, CompareSchedule, Oneshot, Seed};
@@ -86,7 +85,7 @@ impl Config {
         }
     }
 
-    pub(super) fn addresses(&self) -> BTreeMap<NodeId, String> {
+    pub(super) fn addresses(&self) -> SmallMap<NodeId, String> {
         self.peers.iter().map(|(id, address)| (NodeId(*id), address.clone())).collect()
     }
 

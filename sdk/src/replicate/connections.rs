@@ -1,12 +1,11 @@
 //! Delivers a request to the leader, over pooled connections or within the process.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synod_engine::FoundingId;
+use synod_engine::{FoundingId, SmallMap};
 use synod_io::sync::lock;
 use synod_net::hello::{Hello, Version};
 use synod_net::{Error, Failover, Outcome, Retry};
@@ -85,7 +84,7 @@ impl Dialler {
     /// Connects to all nodes but `own` at once. Returns the links of those that answer in time.
     pub(super) async fn open_others(
         &self,
-        nodes: &BTreeMap<NodeId, String>,
+        nodes: &SmallMap<NodeId, String>,
         own: NodeId,
     ) -> Vec<Link> {
         let deadline = Instant::now() + CONNECT_TIMEOUT;
@@ -100,7 +99,7 @@ impl Dialler {
     /// Like [`open_others`](Self::open_others), before the node has a runtime. The links take no requests.
     pub(super) fn open_others_blocking(
         &self,
-        nodes: &BTreeMap<NodeId, String>,
+        nodes: &SmallMap<NodeId, String>,
         own: NodeId,
     ) -> io::Result<Vec<Link>> {
         let runtime = synod_io::task::runtime()?;

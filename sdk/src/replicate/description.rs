@@ -1,10 +1,8 @@
 //! The description of a program's types, and the replicated table of the commands that each member reads.
 
-use std::collections::BTreeMap;
-
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 
 use super::encoding::{Mismatch, Schema, Stored};
 use super::messages::newer;
@@ -100,7 +98,7 @@ pub(crate) struct Programs {
     /// Each type of commands, with the members that have it. A member that is down keeps its last.
     pub(crate) commands: Vec<(Versioned, Vec<NodeId>)>,
     /// The [build](super::machine::Program::build) of each member that has named one.
-    pub(crate) builds: BTreeMap<NodeId, u64>,
+    pub(crate) builds: SmallMap<NodeId, u64>,
 }
 
 impl Programs {

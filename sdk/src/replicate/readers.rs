@@ -1,11 +1,10 @@
 //! Before the leader proposes a command, it checks that every member reads it.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap, SmallSet};
 use synod_io::sync::lock;
 use tokio::time::Instant;
 
@@ -23,9 +22,9 @@ const MAX_IDLE: usize = 64;
 
 #[derive(Default)]
 pub(super) struct Readers {
-    idle: Mutex<BTreeMap<NodeId, Vec<Link>>>,
+    idle: Mutex<SmallMap<NodeId, Vec<Link>>>,
     /// The members that are not asked until they have answered a survey, so that they delay no write.
-    silent: Mutex<BTreeSet<NodeId>>,
+    silent: Mutex<SmallSet<NodeId>>,
 }
 
 impl Readers {

@@ -1,6 +1,5 @@
 //! Executes requests on this node, for clients at its port and in its process.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -9,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::{BadChange, Change, Index, MemberRole, Outcome, Refusal, Role};
-use synod_engine::{ClusterId, NodeId};
+use synod_engine::{ClusterId, NodeId, SmallMap};
 use synod_io::sync::lock;
 use synod_runtime::{Founding, Freezer, Handle, Oneshot, Operation};
 use tokio::sync::{Semaphore, watch};
@@ -40,7 +39,7 @@ pub(super) struct Replica {
     pub(super) cluster: ClusterId,
     pub(super) welcome: Welcome,
     /// The configured addresses.
-    pub(super) peers: BTreeMap<NodeId, String>,
+    pub(super) peers: SmallMap<NodeId, String>,
     pub(super) dialler: Dialler,
     pub(super) handle: Handle<Machine, Oneshot<Machine>>,
     pub(super) freezer: Freezer,

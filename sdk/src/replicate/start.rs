@@ -1,6 +1,5 @@
 //! Checks a node's settings and its directory, and starts it.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::Contact;
-use synod_engine::ClusterId;
+use synod_engine::{SmallMap, ClusterId};
 use synod_io::file::create_dir_durably;
 use synod_log::Part;
 use synod_net::{Port, SharedPorts};
@@ -150,7 +149,7 @@ fn open(
         engine: config.log.engine.written(),
         joins: config.joins,
         founds_when_empty: Founding::read_variable()?,
-        ..NodeConfig::new(config.id, cluster, &config.dir, listen, BTreeMap::new())
+        ..NodeConfig::new(config.id, cluster, &config.dir, listen, SmallMap::new())
     };
     settings.check().map_err(io::Error::other)?;
     check_founding(config, &settings)?;

@@ -1,12 +1,11 @@
 //! The leader asks the members for the types of their programs, and keeps them in the replicated table.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use synod_consensus::{Outcome, Role};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_io::sync::lock;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -46,7 +45,7 @@ pub(super) fn run(replica: Arc<Replica>) -> impl Future<Output = ()> {
     async move {
         let Running(replica) = &running;
         let mut changes = replica.handle.leader_changes();
-        let mut links = BTreeMap::new();
+        let mut links = SmallMap::new();
         let mut failure = None;
         loop {
             if replica.handle.status().log.role == Role::Leader {
@@ -66,7 +65,7 @@ pub(super) fn run(replica: Arc<Replica>) -> impl Future<Output = ()> {
     }
 }
 
-async fn survey(replica: &Arc<Replica>, links: &mut BTreeMap<NodeId, Link>) -> Option<()> {
+async fn survey(replica: &Arc<Replica>, links: &mut SmallMap<NodeId, Link>) -> Option<()> {
     let rival = find_rival(replica).await;
     *lock(&replica.rival) = rival;
 
@@ -103,8 +102,8 @@ async fn find_rival(replica: &Replica) -> Option<NodeId> {
 
 async fn ask_members(
     replica: &Arc<Replica>,
-    links: &mut BTreeMap<NodeId, Link>,
-) -> BTreeMap<NodeId, Found> {
+    links: &mut SmallMap<NodeId, Link>,
+) -> SmallMap<NodeId, Found> {
     let mut asking = JoinSet::new();
     for node in replica.handle.status().log.members.iter().map(|member| member.node) {
         let replica = replica.clone();
@@ -125,7 +124,7 @@ async fn ask_members(
     }
 
     links.clear();
-    let mut answers = BTreeMap::new();
+    let mut answers = SmallMap::new();
     for (node, found, link) in asking.join_all().await {
         answers.insert(node, found);
         links.extend(link.map(|link| (node, link)));
@@ -159,7 +158,7 @@ async fn ask(replica: &Replica, node: NodeId, address: &str, kept: &mut Option<L
 fn table(
     replica: &Replica,
     old: Option<&Programs>,
-    found: &BTreeMap<NodeId, Found>,
+    found: &SmallMap<NodeId, Found>,
     is_new: bool,
 ) -> Programs {
     // The first types of a new group name the version whose `Default` it starts from. An earlier program
@@ -168,7 +167,7 @@ fn table(
         None if is_new => &replica.program.own,
         _ => replica.program.types(old).first,
     };
-    let mut new = Programs { first: first.clone(), commands: Vec::new(), builds: BTreeMap::new() };
+    let mut new = Programs { first: first.clone(), commands: Vec::new(), builds: SmallMap::new() };
     for (node, found) in found {
         let command = match (found, old) {
             (Found::Program(description, _), _) => Some(&description.command),

@@ -1,10 +1,9 @@
 //! The work of a node on [standby](super::standby): it passes the leadership to a node that can serve or
 //! has the whole state, or else migrates its own state for all.
 
-use std::collections::BTreeMap;
 
 use synod_consensus::{Index, MemberRole, Outcome, Role};
-use synod_engine::NodeId;
+use synod_engine::{SmallMap, NodeId};
 use synod_io::sync::lock;
 use synod_runtime::Operation;
 
@@ -40,7 +39,7 @@ impl Voters {
         let addresses = voters.iter().filter_map(|node| Some((*node, replica.address_of(*node)?)));
 
         let own = replica.welcome.node;
-        let mut links = replica.dialler.open_others(&BTreeMap::from_iter(addresses), own).await;
+        let mut links = replica.dialler.open_others(&SmallMap::from_iter(addresses), own).await;
         links.retain(|link| {
             link.group.cluster == replica.cluster.0 && voters.contains(&link.welcome.node)
         });

@@ -1,7 +1,6 @@
 //! ZooKeeper's election under every fault. Nodes start an election at startup and when the layer
 //! above times out. Once the faults end, all must agree.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use synod_election::fle::{
     Config, Event, Fle, MEANINGS, RULES, Request, Rules, Safety, State, Zxid,
 };
 use synod_engine::quorum::{Quorum, Voters};
-use synod_engine::{Input, NodeId, Random, TaskId, Token, Without};
+use synod_engine::{Input, NodeId, Random, SmallMap, TaskId, Token, Without};
 use synod_sim::{App, AppContext, Caller, Mix, Odds, Often, Plan, Run, Sim, Span, Transport};
 
 use crate::Trial;
@@ -65,7 +64,7 @@ struct Above;
 #[derive(Clone)]
 struct World {
     voters: Quorum,
-    standings: BTreeMap<NodeId, (u32, Zxid)>,
+    standings: SmallMap<NodeId, (u32, Zxid)>,
     /// Probability of a false suspicion per check, in parts per million.
     nervous_ppm: u32,
 }
@@ -105,7 +104,7 @@ type Cluster<R> = Sim<Fle<R>, Above, Safety, ()>;
 
 /// The time that each node has spent following a non-leader, or leading without a quorum.
 #[derive(Default)]
-struct Timeouts(BTreeMap<NodeId, Duration>);
+struct Timeouts(SmallMap<NodeId, Duration>);
 
 impl Timeouts {
     /// Timeout for a leader to gain a quorum, and for a follower's leader to lead.

@@ -1,11 +1,10 @@
 //! Asks all nodes what would happen if one of them left, and merges their answers.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_client::{Nodes, Operator};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_lifecycle::{AdminReply, AdminRequest, Departure};
 
 use super::leave::has_same_directory;
@@ -19,7 +18,7 @@ pub(super) struct DepartureReport {
     /// an emptied directory has none of the member's data, and does not count.
     pub(super) is_running: bool,
     /// Each service's answer; `None` if no node could give one.
-    services: BTreeMap<String, Option<Departure>>,
+    services: SmallMap<String, Option<Departure>>,
 }
 
 impl DepartureReport {
@@ -46,7 +45,7 @@ impl DepartureReport {
     }
 
     /// Merges one node's answers. Of two answers for one service, the less favourable counts.
-    fn merge(&mut self, answers: BTreeMap<String, Option<Departure>>) {
+    fn merge(&mut self, answers: SmallMap<String, Option<Departure>>) {
         let weight = |answer: &Option<Departure>| {
             answer.as_ref().map(|answer| (answer.losses.len(), answer.pending))
         };
@@ -113,8 +112,8 @@ mod tests {
 
     #[test]
     fn a_node_is_drained_only_when_all_services_on_all_nodes_agree() {
-        let answer = |name: &str, answer| BTreeMap::from([(name.to_owned(), answer)]);
-        let mut departure = DepartureReport { is_running: true, services: BTreeMap::new() };
+        let answer = |name: &str, answer| SmallMap::from([(name.to_owned(), answer)]);
+        let mut departure = DepartureReport { is_running: true, services: SmallMap::new() };
         assert!(!departure.is_drained(), "nobody has answered");
         departure.merge(answer("fs", None));
         assert_eq!((departure.is_drained(), departure.unanswered()), (false, vec!["fs"]));

@@ -3,14 +3,13 @@
 //! A damaged node does not start, so it cannot report anything. The directories of stopped nodes on
 //! this machine are therefore examined.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use synod_cli::target::Target;
 use synod_cluster::config::Node;
 use synod_cluster::discovery::local_dir;
-use synod_engine::GroupId;
+use synod_engine::{GroupId, SmallMap};
 use synod_engines::EngineName;
 use synod_engines::settings::LogSettings;
 use synod_hosted_logs::create_log;
@@ -34,7 +33,7 @@ pub(super) const TLS_FAULT: &str = "a node runs, but a certificate is refused; c
 /// The nodes whose files are on this machine.
 #[derive(Default)]
 pub(super) struct LocalNodes {
-    nodes: BTreeMap<u64, LocalNode>,
+    nodes: SmallMap<u64, LocalNode>,
     /// The number of nodes that their files list.
     listed: usize,
     /// Whether one of them lacks a volume.

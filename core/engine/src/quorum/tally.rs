@@ -1,14 +1,12 @@
 //! Counting votes, each voter once.
 
-use alloc::collections::BTreeMap;
-
-use crate::NodeId;
+use crate::{NodeId, SmallMap};
 
 use crate::quorum::Voters;
 
 /// The votes received so far. A voter's first answer counts.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Tally(BTreeMap<NodeId, bool>);
+pub struct Tally(SmallMap<NodeId, bool>);
 
 /// The result of a vote.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

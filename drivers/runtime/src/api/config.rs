@@ -2,11 +2,10 @@
 //!
 //! Next: [`start`](crate::start).
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use synod_engine::{ClusterId, NodeId};
+use synod_engine::{ClusterId, NodeId, SmallMap};
 
 use crate::StartError;
 use crate::{FreeSpace, LogDisk, PeerVersion};
@@ -26,7 +25,7 @@ pub struct NodeConfig {
     pub listen: SocketAddr,
     /// Addresses of the founding members, which a new node also contacts to join. An entry for this
     /// node is ignored. The log, not this map, defines the membership.
-    pub peers: BTreeMap<NodeId, SocketAddr>,
+    pub peers: SmallMap<NodeId, SocketAddr>,
     /// Whether a new directory joins existing groups instead of founding them with its peers. The
     /// choice is encoded in its incarnation.
     pub joins: bool,
@@ -51,7 +50,7 @@ impl NodeConfig {
         cluster: ClusterId,
         dir: impl Into<PathBuf>,
         listen: SocketAddr,
-        peers: BTreeMap<NodeId, SocketAddr>,
+        peers: SmallMap<NodeId, SocketAddr>,
     ) -> Self {
         Self {
             node,

@@ -4,14 +4,13 @@
 //! Next: [`crate::startup::assembly`], which builds and starts its parts.
 
 use std::any::Any;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use prometheus_client::registry::Registry;
 use synod_consensus::{Membership, StateMachine};
-use synod_engine::{Engine, GroupId, Sound};
+use synod_engine::{Engine, GroupId, SmallMap, Sound};
 use tokio::sync::watch;
 
 use crate::api::bounds::{HostedLog, HostedState, HostedWorker};
@@ -35,7 +34,7 @@ use crate::{
 pub struct Node<S: StateMachine, R> {
     /// The node's metrics. Take the registry (`std::mem::take`) or add to it, and serve it.
     pub metrics: Registry,
-    handles: BTreeMap<GroupId, Handle<S, R>>,
+    handles: SmallMap<GroupId, Handle<S, R>>,
     node: AnyNode,
 }
 
@@ -45,7 +44,7 @@ pub struct AnyNode {
     /// The node's metrics. Take the registry (`std::mem::take`) or add to it, and serve it.
     pub metrics: Registry,
     /// [`Handle`]s.
-    pub(crate) handles: BTreeMap<GroupId, Box<dyn Any + Send + Sync>>,
+    pub(crate) handles: SmallMap<GroupId, Box<dyn Any + Send + Sync>>,
     pub(crate) identity: Identity,
     pub(crate) founding: Founding,
     pub(crate) peer_address: SocketAddr,

@@ -1,9 +1,7 @@
 //! Tracks the blobs that the engine needs: those that a record names, until a later checkpoint is
 //! durable.
 
-use std::collections::BTreeMap;
-
-use synod_engine::Position;
+use synod_engine::{Position, SmallMap};
 
 use super::BlobPin;
 
@@ -11,7 +9,7 @@ use super::BlobPin;
 #[derive(Default)]
 pub(crate) struct Ledger {
     /// Blobs that the engine has learned of, and that no checkpoint has replaced since.
-    known: BTreeMap<u64, BlobPin>,
+    known: SmallMap<u64, BlobPin>,
     /// Blobs that a checkpoint has replaced, each with the position of that checkpoint.
     replaced: Vec<(Position, BlobPin)>,
     /// Blobs received from peers in this turn. They are released unless a record names them in the
@@ -57,7 +55,7 @@ impl Ledger {
         // The other blobs stay claimed until this checkpoint is durable. After a crash before that,
         // the node starts from the previous one.
         if is_checkpoint {
-            let replaced = self.known.extract_if(.., |id, _| Some(*id) != blob);
+            let replaced = self.known.extract_if(|id, _| Some(*id) != blob);
             self.replaced.extend(replaced.map(|(_, claim)| (position, claim)));
         }
         Ok(())

@@ -7,7 +7,6 @@
 //!
 //! A partly received blob is kept for a while, so that the peer can resume the transfer.
 
-use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs;
 use std::io;
@@ -15,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use synod_engine::SmallMap;
 use synod_io::file::{create_dir_durably, rename_durably};
 use synod_io::sync::lock;
 use tracing::{debug, warn};
@@ -40,7 +40,7 @@ struct Shared {
     dir: PathBuf,
     room: Room,
     /// Every blob of which there is, or may soon be, a file.
-    blobs: Mutex<BTreeMap<u64, Blob>>,
+    blobs: Mutex<SmallMap<u64, Blob>>,
 }
 
 #[derive(Debug)]
@@ -209,7 +209,7 @@ impl Store {
     }
 
     /// Never held during disk I/O, because the core takes this lock too.
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Blob>> {
+    fn lock(&self) -> MutexGuard<'_, SmallMap<u64, Blob>> {
         lock(&self.0.blobs)
     }
 }

@@ -1,14 +1,13 @@
 //! The running transfers: at most one to each peer, and one to this node. When the node stops they
 //! are aborted, and their threads no longer touch the directory.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::net::{Shutdown, TcpStream};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 
 use bytes::BytesMut;
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_io::sync::{lock, wait};
 
 /// The direction of a transfer.
@@ -29,9 +28,9 @@ pub(crate) struct Transfers {
 struct InFlight {
     closed: bool,
     /// The transfers, each with its connection once it is open.
-    transfers: BTreeMap<(Direction, NodeId), Option<TcpStream>>,
+    transfers: SmallMap<(Direction, NodeId), Option<TcpStream>>,
     /// Peers that were asked to fetch a blob, with the channel for their connection.
-    asked: BTreeMap<NodeId, SyncSender<Fetching>>,
+    asked: SmallMap<NodeId, SyncSender<Fetching>>,
 }
 
 /// A connection by which a peer fetches a blob, and what was already read from it.

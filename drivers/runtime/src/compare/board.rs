@@ -1,12 +1,12 @@
 //! The published results of the comparisons, and their metrics.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Instant;
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use synod_engine::SmallMap;
 use synod_replica::comparison::Standing;
 use tokio::sync::watch;
 
@@ -49,7 +49,7 @@ impl Comparison {
 /// The comparisons of all groups that have a digest.
 #[derive(Default)]
 pub(crate) struct Board {
-    groups: watch::Sender<BTreeMap<GroupSlot, Comparison>>,
+    groups: watch::Sender<SmallMap<GroupSlot, Comparison>>,
     comparisons: Counter,
     replacements: Counter,
     differing: Gauge,

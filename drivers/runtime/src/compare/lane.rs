@@ -1,12 +1,11 @@
 //! The apply threads' part: freezing a state at the index of a round, and holding back the entries of a
 //! rejected state until a peer's state has replaced it.
 
-use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 
 use synod_consensus::{Batch, Epoch, Index, Refusal, Snapshot};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_replica::Work::{Commit, Install, Lead, Read};
 use tracing::{error, warn};
 
@@ -81,7 +80,7 @@ pub(crate) struct CompareLane {
     /// The worker abandons a digest when this is replaced.
     wanted: Arc<()>,
     /// Each peer has at most one job. The worker holds the token until the state is sent.
-    supplies: BTreeMap<NodeId, Weak<()>>,
+    supplies: SmallMap<NodeId, Weak<()>>,
     /// Whether the state was kept since it was last compared. One that has replaced it since is only
     /// a peer's.
     is_kept: bool,
@@ -106,7 +105,7 @@ impl CompareLane {
             jobs: resources.compare_jobs.clone(),
             awaited: None,
             wanted: Arc::default(),
-            supplies: BTreeMap::new(),
+            supplies: SmallMap::new(),
             is_kept: false,
             is_rejected_at_start: false,
             leads: None,
@@ -302,9 +301,9 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
     fn supply(&mut self, to: NodeId) {
         let lane = &mut self.compare;
         lane.supplies.retain(|_, token| token.strong_count() > 0);
-        if let Entry::Vacant(entry) = lane.supplies.entry(to) {
+        if !lane.supplies.contains_key(&to) {
             let token = Arc::new(());
-            entry.insert(Arc::downgrade(&token));
+            lane.supplies.insert(to, Arc::downgrade(&token));
             let frozen = Frozen::of(self.machine.state(), self.machine.applied(), self.epoch);
             lane.start(Job::Supply { slot: self.slot, to, frozen, _token: token });
         }

@@ -1,10 +1,8 @@
 //! The messages with which the members of a group compare and replace their replicas. Any may be lost.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 use synod_consensus::Index;
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_replica::comparison::Report;
 
 /// Identifies a round. It is random.
@@ -19,7 +17,7 @@ pub(crate) struct Digest {
     pub(super) hash: u64,
 }
 
-pub(super) type Digests = BTreeMap<NodeId, Digest>;
+pub(super) type Digests = SmallMap<NodeId, Digest>;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Message {
@@ -55,7 +53,7 @@ impl Digest {
     }
 
     /// The reports among `digests` that can be compared with this digest, which has no mark.
-    pub(super) fn comparable(self, digests: &Digests) -> BTreeMap<NodeId, Report> {
+    pub(super) fn comparable(self, digests: &Digests) -> SmallMap<NodeId, Report> {
         let reports = digests.iter().filter_map(|(node, Self { version, hash })| {
             let is_copy = *version == self.of_copy().version;
             (is_copy || *version == self.version)

@@ -1,10 +1,9 @@
 //! The core's part in a comparison: asking for a round, leading one, and taking part in one.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_consensus::Index;
-use synod_engine::{Instant, NodeId, Sound};
+use synod_engine::{Instant, NodeId, SmallSet, Sound};
 use synod_replica::comparison::{Agreement, Standing, judge};
 use tracing::{debug, error, info};
 
@@ -33,7 +32,7 @@ pub(super) struct Round {
     index: Index,
     began: Instant,
     deadline: Instant,
-    awaited: BTreeSet<NodeId>,
+    awaited: SmallSet<NodeId>,
     digests: Digests,
 }
 
@@ -129,7 +128,7 @@ impl Core {
         let index = status.last;
         let id = RoundId(synod_io::random::u64());
         let peers = self.other_replicas(check.slot).filter(|peer| self.is_connected(*peer));
-        let mut awaited = BTreeSet::from_iter(peers);
+        let mut awaited = SmallSet::from_iter(peers);
         for peer in &awaited {
             self.send_compare(*peer, check.group, &Message::Begin { round: id, index });
         }

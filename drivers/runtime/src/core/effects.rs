@@ -7,13 +7,15 @@
 //! Next: `storage/sync.rs` for a record, `core/link.rs` for a message, and `handle_event` in
 //! `requests/user.rs` for a commit.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::Arc;
 
 use serde::Serialize;
 use synod_consensus::{Event, Index, Membership, Task};
-use synod_engine::{Blob, Class, GroupId, Incarnation, Instant, NodeId, Position, Record, TaskId};
+use synod_engine::{
+    Blob, Class, GroupId, Incarnation, Instant, NodeId, Position, Record, SmallMap, SmallSet,
+    TaskId,
+};
 use synod_replica::NOBODY;
 use tracing::{error, info};
 
@@ -45,7 +47,7 @@ pub(crate) struct Shared {
     /// Number of records of all groups persisted in this run.
     pub(crate) persisted: Position,
     pub(crate) net: Arc<Net>,
-    pub(crate) links: BTreeMap<NodeId, Link>,
+    pub(crate) links: SmallMap<NodeId, Link>,
     /// Groups whose members changed in this turn.
     pub(crate) regrouped: Vec<GroupSlot>,
     /// Whether any group's leader changed in this turn.
@@ -70,7 +72,7 @@ pub(crate) struct GroupState {
     pub(crate) incarnations: Incarnations,
     /// Peers connected with an incarnation that does not count. Their messages are received but
     /// count in no quorum.
-    pub(crate) strange: BTreeSet<NodeId>,
+    pub(crate) strange: SmallSet<NodeId>,
     /// The leader, as far as this node knows.
     pub(crate) leader: Option<NodeId>,
     /// The commit index.

@@ -16,11 +16,10 @@
 //! All groups share a link but may name different incarnations. A link is therefore checked twice:
 //! for the node when it opens, and for each group by [`Incarnations::count`].
 
-use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
 use synod_consensus::Membership;
-use synod_engine::{Incarnation, NodeId};
+use synod_engine::{Incarnation, NodeId, SmallMap};
 use synod_founding::Regard;
 use synod_io::sync::lock;
 
@@ -29,7 +28,7 @@ use crate::api::groups::GroupSlot;
 /// The incarnations in one group's membership. For a member without one, the first incarnation seen
 /// counts.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Incarnations(BTreeMap<NodeId, Option<Incarnation>>);
+pub(crate) struct Incarnations(SmallMap<NodeId, Option<Incarnation>>);
 
 impl Incarnations {
     /// Collects the incarnations that `members` names.

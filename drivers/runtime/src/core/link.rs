@@ -3,10 +3,9 @@
 //! [`crate::core::deferral`] decides when the writer is woken. Next: `transport/outbox.rs`, and
 //! `transport/session.rs`, which writes to the socket and fills the inbox at the other end.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use synod_engine::{Blob, Class, GroupId, Incarnation, Instant, Message};
+use synod_engine::{Blob, Class, GroupId, Incarnation, Instant, Message, SmallSet};
 
 use crate::core::deferral::{Deferral, Queued};
 use crate::transport::outbox::{Outbox, Sent};
@@ -39,7 +38,7 @@ pub(crate) struct Link {
     /// Whether a dial task was started for this peer.
     pub(crate) is_dialled: bool,
     /// Groups that wait for the peer's reset. Their messages are dropped.
-    pub(crate) resetting: BTreeSet<GroupId>,
+    pub(crate) resetting: SmallSet<GroupId>,
     pub(crate) deferral: Deferral,
     /// The number and the urgency of the messages that were queued since the last `wake`.
     queued_count: u64,
@@ -60,7 +59,7 @@ impl Link {
             outbox,
             session: None,
             is_dialled: false,
-            resetting: BTreeSet::new(),
+            resetting: SmallSet::new(),
             deferral: Deferral::new(),
             queued_count: 0,
             queued: Queued::Nothing,

@@ -5,13 +5,12 @@
 //!
 //! To add a reason, add a variant of [`Unfit`] and a row to [`Vitals::judge`].
 
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use serde::Serialize;
 use synod_consensus::{Index, MemberRole, Peer, Request, Role, Status};
-use synod_engine::{GroupId, Instant, NodeId};
+use synod_engine::{GroupId, Instant, NodeId, SmallMap};
 use tracing::{info, warn};
 
 use super::Core;
@@ -47,9 +46,9 @@ pub(crate) struct Checks {
     is_disk_hung: bool,
     last: Option<Instant>,
     /// The time at which each peer last reported that its disk stalls.
-    stalls: BTreeMap<NodeId, Instant>,
+    stalls: SmallMap<NodeId, Instant>,
     /// The time at which each peer last reported that a panic has stopped its replica of a group.
-    pub(super) stops: BTreeMap<(NodeId, GroupId), Instant>,
+    pub(super) stops: SmallMap<(NodeId, GroupId), Instant>,
 }
 
 impl Checks {

@@ -1,13 +1,13 @@
 //! Runs the agreement on a founding id. Each request has a connection of its own to the peer port,
 //! because a pending node has no links.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_engine::{NodeId, Random};
+use synod_engine::{NodeId, Random, SmallMap};
 use synod_founding::{Answer, Regard, Request, Stage, State, Step};
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
@@ -27,7 +27,7 @@ const MIN_PAUSE_MS: u64 = 20;
 const MAX_PAUSE_MS: u64 = 500;
 
 /// The name lookups of each peer. They outlast an attempt, because a lookup may take longer.
-type Lookups = BTreeMap<NodeId, Names>;
+type Lookups = SmallMap<NodeId, Names>;
 
 /// Starts the agreement on `runtime`, before the core runs.
 /// Fails if the node is the only voter, and cannot found its cluster.
@@ -142,7 +142,7 @@ async fn ask_all(
     stage: Stage,
     request: Request,
     peers: impl Iterator<Item = NodeId>,
-) -> BTreeMap<NodeId, Answer> {
+) -> SmallMap<NodeId, Answer> {
     let mut calls = JoinSet::new();
     for peer in peers {
         let net = net.clone();
@@ -151,7 +151,7 @@ async fn ask_all(
             .spawn(async move { (peer, ask(&net, &mut names, peer, stage, request).await, names) });
     }
 
-    let mut answers = BTreeMap::new();
+    let mut answers = SmallMap::new();
     while let Some(Ok((peer, answer, names))) = calls.join_next().await {
         answers.extend(answer.map(|answer| (peer, answer)));
         lookups.insert(peer, names);

@@ -4,13 +4,13 @@
 //! members. The directory gets a new cluster id *first*, so that no node of the old cluster can
 //! talk to this one, even after a crash.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use synod_engine::{ClusterId, Context, Effect, GroupId, Instant, Random, Record as _};
+use synod_engine::{ClusterId, Context, Effect, GroupId, Instant, Random, Record as _, SmallMap};
 use synod_wal::{Kind, Log, OpenError};
 
 use crate::api::bounds::HostedLog;
@@ -86,7 +86,7 @@ where
     let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let node = identity.node;
     let cluster = identity.cluster;
-    let config = NodeConfig::new(node, cluster, dir, nowhere, BTreeMap::new());
+    let config = NodeConfig::new(node, cluster, dir, nowhere, SmallMap::new());
     let mut recovery = Recovery::of(&config, &groups, &mut logs, identity.incarnation, &mut kinds)
         .map_err(|error| ForceError::Records(error.to_string()))?;
 

@@ -12,7 +12,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use synod_codec::Hash;
-use synod_engine::{Blob, ClusterId, GroupId, Incarnation};
+use synod_engine::{Blob, ClusterId, GroupId, Incarnation, SmallMap};
 use synod_io::file::{create_dir_durably, sync_dir};
 use synod_wal::{Cut, Entry, Log, OpenError};
 
@@ -194,7 +194,7 @@ fn replay(
     entries: &[Entry],
     log: &dyn Fn(GroupId) -> AnyLog,
 ) -> Result<BTreeMap<u64, Blob>, Damage> {
-    let mut groups: BTreeMap<GroupId, (_, BTreeMap<u64, Blob>)> = BTreeMap::new();
+    let mut groups: SmallMap<GroupId, (_, BTreeMap<u64, Blob>)> = SmallMap::new();
     for entry in entries {
         let new = || (log(entry.group), BTreeMap::new());
         let (AnyLog(log), needed) = groups.entry(entry.group).or_insert_with(new);

@@ -5,13 +5,12 @@
 //! case. Its identity does not record that a log was begun. Groups that are not restored are
 //! therefore founded at the first start, as in any new cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
 
 use serde::Serialize;
-use synod_engine::{Blob, GroupId, Record};
+use synod_engine::{Blob, GroupId, Record, SmallMap, SmallSet};
 use synod_io::file::create_dir_durably;
 use synod_wal::{Kind, Log, Preparation};
 
@@ -87,14 +86,14 @@ fn restore_encoded(
         appended.map_err(io::Error::other).map_err(failed(&log_dir))?;
     }
 
-    kinds.settle(&groups, &BTreeSet::new()).map_err(failed(dir))?;
+    kinds.settle(&groups, &SmallSet::new()).map_err(failed(dir))?;
     log.sync(&mut batch).map_err(io::Error::other).map_err(failed(&log_dir))
 }
 
 /// The live records of each group in the locked directory, in order. Changes nothing.
 /// Fails if the log is unreadable or damaged.
-pub fn stored_records(lock: &Lock) -> Result<BTreeMap<GroupId, Vec<Vec<u8>>>, StartError> {
-    let mut groups = BTreeMap::<_, Vec<_>>::new();
+pub fn stored_records(lock: &Lock) -> Result<SmallMap<GroupId, Vec<Vec<u8>>>, StartError> {
+    let mut groups = SmallMap::<_, Vec<_>>::new();
     let found = Log::examine(&lock.dir().join("log"))?;
     for entry in found.into_iter().flat_map(|found| found.entries) {
         groups.entry(entry.group).or_default().push(entry.payload);

@@ -5,14 +5,14 @@
 
 mod damaged;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
 use synod_consensus::{Epoch, Index};
-use synod_engine::{Blob, ClusterId, GroupId};
+use synod_engine::{Blob, ClusterId, GroupId, SmallMap, SmallSet};
 use synod_io::file::{Replacement, create_dir_durably, rename_durably, sync_dir, write_durably};
 use synod_wal::{Entry, Kind, Log, Options};
 
@@ -59,7 +59,7 @@ pub fn rejection_marker(dir: &Path, except: Option<GroupId>) -> Option<PathBuf> 
 pub struct Survivor {
     lock: Lock,
     identity: Identity,
-    kinds: BTreeMap<GroupId, GroupKind>,
+    kinds: SmallMap<GroupId, GroupKind>,
     entries: Vec<Entry>,
     damage: damaged::Damage,
 }
@@ -118,8 +118,8 @@ impl Survivor {
     }
 
     /// The records of each replicated log, in order.
-    pub fn logs(&self) -> BTreeMap<GroupId, Vec<&[u8]>> {
-        let mut logs = BTreeMap::<_, Vec<_>>::new();
+    pub fn logs(&self) -> SmallMap<GroupId, Vec<&[u8]>> {
+        let mut logs = SmallMap::<_, Vec<_>>::new();
         for entry in self.entries.iter().filter(|entry| self.is_log(entry.group)) {
             logs.entry(entry.group).or_default().push(entry.payload.as_slice());
         }
@@ -196,7 +196,7 @@ impl Survivor {
         // node does not host.
         let groups = logs.iter().map(|log| log.group).chain(self.kinds.keys().copied());
         if let Some(groups) = Groups::new(BTreeSet::from_iter(groups).into_iter().collect()) {
-            kinds.settle(&groups, &BTreeSet::new())?;
+            kinds.settle(&groups, &SmallSet::new())?;
             self.give_to_node(&dir.join(group_kinds::FILE))?;
         }
 

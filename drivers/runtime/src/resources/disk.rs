@@ -4,7 +4,6 @@
 //! Below the reserve, the disk is [`Disk::Low`]: see [`super::pressure`]. It is [`Disk::Ample`] again
 //! two segments of the log above the reserve.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,7 +13,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use rustix::fs::StatVfsMountFlags;
-use synod_engine::GroupId;
+use synod_engine::{GroupId, SmallMap};
 use synod_io::sync::lock;
 use tracing::{info, warn};
 
@@ -208,7 +207,7 @@ impl DiskMonitor {
 
     /// Holds room in advance, and makes the log and the snapshots give back what they do not need.
     /// `asked` has the time of the last request for each group's snapshot.
-    fn reclaim(&self, disk: Disk, asked: &mut BTreeMap<GroupId, Instant>) {
+    fn reclaim(&self, disk: Disk, asked: &mut SmallMap<GroupId, Instant>) {
         let pressure = self.budget.pressure();
         let mut wants_sync = pressure.is_exhausted() || pressure.slows_any();
         if let Some(space) = self.budget.space() {
@@ -255,7 +254,7 @@ impl DiskMonitor {
     pub(crate) fn run(self, mut marks: CommitMarks, mut disk: Disk, stop: &Receiver<()>) {
         let pause = Duration::from_millis(self.limits.disk_watch_ms.max(1));
         let mut reported_at: Option<Instant> = None;
-        let mut asked = BTreeMap::new();
+        let mut asked = SmallMap::new();
 
         // The first snapshot can fail, or precede the replay of the log. A budget asks for the next
         // one by shrinking the log.

@@ -4,14 +4,13 @@
 //! reserve, ordinary writes are refused. When the reserve is used up too, only votes and checkpoints
 //! are written.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex};
 
 use synod_consensus::Membership;
-use synod_engine::{GroupId, NodeId};
+use synod_engine::{GroupId, NodeId, SmallSet};
 use synod_io::sync::lock;
 use synod_wal::Log;
 
@@ -49,7 +48,7 @@ pub(crate) struct Pressure {
     pub(crate) wants_sync: AtomicBool,
     /// The group whose writes must wait until its log is trimmed.
     slowed: Mutex<Option<GroupId>>,
-    low_peers: Mutex<BTreeSet<NodeId>>,
+    low_peers: Mutex<SmallSet<NodeId>>,
     /// The node whose low disk makes this node refuse ordinary writes.
     low_node: Mutex<Option<NodeId>>,
     /// Whether every reachable quorum has a member with a low disk.

@@ -1,10 +1,9 @@
 //! A solo node's startup configuration: identity, directory, peers and limits.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use synod_engine::{ClusterId, NodeId};
+use synod_engine::{ClusterId, NodeId, SmallMap};
 use synod_wal::Options;
 
 use crate::LogDisk;
@@ -22,7 +21,7 @@ pub struct Config {
     pub listen: SocketAddr,
     /// The addresses of the other members. An entry for this node is ignored. Port 0 means that the
     /// address is unknown until that member sends a datagram.
-    pub peers: BTreeMap<NodeId, SocketAddr>,
+    pub peers: SmallMap<NodeId, SocketAddr>,
     /// Queue and size limits.
     pub limits: Limits,
     /// The disk that the log is written to.
@@ -36,7 +35,7 @@ impl Config {
         cluster: ClusterId,
         dir: impl Into<PathBuf>,
         listen: SocketAddr,
-        peers: BTreeMap<NodeId, SocketAddr>,
+        peers: SmallMap<NodeId, SocketAddr>,
     ) -> Self {
         let dir = dir.into();
         let limits = Limits::default();

@@ -1,14 +1,13 @@
 //! The core of a solo node: a [`Member`] with a disk, which checks the identity of its peers. It is
 //! one task on its own thread and never blocks.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synod_engine::{
+use synod_engine::{SmallSet, SmallMap, 
     Class, Engine, GroupId, Incarnation, Input, Instant, Message as _, NodeId, Position,
 };
 use synod_io::sync::lock;
@@ -43,9 +42,9 @@ pub(crate) struct Core<E: HostedEngine, U> {
     pub(crate) out: Out<E, U>,
     pub(crate) known_peers: Arc<KnownPeers>,
     /// Peers whose incarnation is being written to disk, with the messages that wait for that.
-    pub(crate) meeting: BTreeMap<NodeId, (Incarnation, Vec<E::Message>)>,
+    pub(crate) meeting: SmallMap<NodeId, (Incarnation, Vec<E::Message>)>,
     /// Peers whose incarnation mismatch was already logged.
-    pub(crate) strange: BTreeSet<NodeId>,
+    pub(crate) strange: SmallSet<NodeId>,
     pub(crate) limits: Limits,
     /// During a graceful stop: the position that must become durable, and the deadline for that.
     pub(crate) stopping: Option<(Position, Instant)>,
@@ -63,7 +62,7 @@ pub(crate) struct Out<E: HostedEngine, U> {
     pub(crate) sockets: Sockets,
     /// The number that is shared with peers.
     pub(crate) maximum: Option<Arc<AtomicU64>>,
-    pub(crate) peers: BTreeMap<NodeId, Peer>,
+    pub(crate) peers: SmallMap<NodeId, Peer>,
     pub(crate) framing: Framing,
     pub(crate) counts: Counts,
     pub(crate) bytes: Vec<u8>,

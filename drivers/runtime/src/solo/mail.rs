@@ -1,11 +1,11 @@
 //! The core's input from other threads: disk progress, stop requests, and news of peers. The
 //! requests of an engine that runs beside logs wait here too.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard};
 
-use synod_engine::{Engine, Input, NodeId, Position, TaskId, Token};
+use synod_engine::{Engine, Input, NodeId, Position, SmallMap, TaskId, Token};
 use synod_io::sync::lock;
 use tokio::sync::Notify;
 
@@ -26,7 +26,7 @@ pub(crate) struct Waiting<E: Engine> {
     /// New peers that have been recorded.
     pub(crate) met: Vec<NodeId>,
     /// The latest addresses of each node whose name was resolved again.
-    pub(crate) resolved: BTreeMap<NodeId, Vec<SocketAddr>>,
+    pub(crate) resolved: SmallMap<NodeId, Vec<SocketAddr>>,
     pub(crate) stop: Option<Stop>,
 }
 
@@ -57,7 +57,7 @@ impl<E: Engine> Default for Waiting<E> {
     fn default() -> Self {
         let durable = Position::default();
         let requests = VecDeque::new();
-        Self { durable, requests, met: Vec::new(), resolved: BTreeMap::new(), stop: None }
+        Self { durable, requests, met: Vec::new(), resolved: SmallMap::new(), stop: None }
     }
 }
 
@@ -102,7 +102,7 @@ impl<E: Engine> Mail<E> {
         let mut waiting = self.lock();
         taken.durable = waiting.durable;
         taken.met.append(&mut waiting.met);
-        taken.resolved.append(&mut waiting.resolved);
+        taken.resolved.extend(std::mem::take(&mut waiting.resolved));
         taken.stop = waiting.stop.take().or(taken.stop.take());
         if taken.requests.is_empty() {
             taken.requests.append(&mut waiting.requests);

@@ -1,6 +1,5 @@
 //! A running solo node, which [`start_at`] creates from a configuration, an engine and its user.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::UdpSocket;
 use std::path::Path;
@@ -9,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use synod_engine::{GroupId, NodeId, Random, Token};
+use synod_engine::{GroupId, NodeId, Random, SmallMap, SmallSet, Token};
 use synod_io::file::create_dir_durably;
 use synod_wal::{Log, Preparation};
 use tokio::sync::mpsc::error::TrySendError;
@@ -95,8 +94,8 @@ pub fn start_at<E: HostedEngine, U: User<E>>(
             mail: mail.clone(),
         },
         known_peers: known_peers.clone(),
-        meeting: BTreeMap::new(),
-        strange: BTreeSet::new(),
+        meeting: SmallMap::new(),
+        strange: SmallSet::new(),
         limits: config.limits.clone(),
         stopping: None,
         published: counts.clone(),
@@ -144,8 +143,8 @@ fn bind(config: &Config, endpoints: &Endpoints) -> Result<Vec<UdpSocket>, StartE
 }
 
 /// The other nodes, each with the incarnation that this node first met.
-fn peers(config: &Config, known: &KnownPeers) -> BTreeMap<NodeId, Peer> {
-    let mut peers = BTreeMap::new();
+fn peers(config: &Config, known: &KnownPeers) -> SmallMap<NodeId, Peer> {
+    let mut peers = SmallMap::new();
     for (&node, &address) in &config.peers {
         if node != config.node {
             peers.insert(node, Peer::new(address, known.first(node)));

@@ -1,9 +1,8 @@
 //! Parses and resolves a list of nodes such as `1=host:port,2=host:port`.
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 
 use crate::{OwnAddresses, Resolver};
 
@@ -14,9 +13,9 @@ const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Peers {
     /// The addresses as written.
-    pub names: BTreeMap<NodeId, String>,
+    pub names: SmallMap<NodeId, String>,
     /// The resolved addresses. An unresolved one has port 0.
-    pub addresses: BTreeMap<NodeId, SocketAddr>,
+    pub addresses: SmallMap<NodeId, SocketAddr>,
 }
 
 /// An invalid list of peers. The messages refer to the flag `--peers`.
@@ -64,7 +63,7 @@ impl Peers {
     /// resolver is assumed broken.
     /// Fails with [`BadPeers`], if an id or address is repeated, or a lookup failed and at most one succeeded.
     pub fn find(written: &[(u64, String)]) -> Result<Self, BadPeers> {
-        let mut found = Self { names: BTreeMap::new(), addresses: BTreeMap::new() };
+        let mut found = Self { names: SmallMap::new(), addresses: SmallMap::new() };
         let mut lost = None;
         let resolver = Resolver::default();
         for (id, place) in written {

@@ -7,7 +7,7 @@
 //! Next: [`crate::startup::threads`], the other threads; [`crate::startup::service`], which sets up a state machine.
 
 use std::any::Any;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use prometheus_client::registry::Registry;
 use synod_consensus::{Contact, Index};
-use synod_engine::{Incarnation, Position, Random};
+use synod_engine::{Incarnation, Position, Random, SmallMap, SmallSet};
 use tokio::runtime::Runtime;
 use tokio::sync::{Notify, watch};
 use tracing::{error, info};
@@ -334,7 +334,7 @@ impl NodeParts {
             published_state,
             incarnations: Incarnations::of(&members),
             members,
-            strange: BTreeSet::new(),
+            strange: SmallSet::new(),
             leader: None,
             committed: Index::ZERO,
             is_behind,
@@ -381,7 +381,7 @@ impl NodeParts {
         let shared = Shared {
             journal,
             persisted: Position::default(),
-            links: BTreeMap::new(),
+            links: SmallMap::new(),
             // All memberships are new to the core.
             regrouped: (0..count).map(GroupSlot).collect(),
             is_leader_news: false,

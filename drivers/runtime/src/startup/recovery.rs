@@ -3,13 +3,12 @@
 //!
 //! Next: [`crate::startup::assembly`], which builds a node from the result.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use synod_consensus::{Index, Status};
-use synod_engine::{Blob, GroupId, Incarnation};
+use synod_engine::{Blob, GroupId, Incarnation, SmallMap};
 use synod_io::file::create_dir_durably;
 use synod_wal::{Entry, Log, Options, Preparation};
 use tracing::{info, warn};
@@ -30,14 +29,14 @@ pub(crate) struct Recovery {
     pub(crate) log: Log,
     pub(crate) store: Store,
     /// The saved commit marks of groups that are switched off.
-    pub(crate) marks: BTreeMap<GroupId, (Index, u64)>,
+    pub(crate) marks: SmallMap<GroupId, (Index, u64)>,
 }
 
 /// A group as the previous run left it.
 #[derive(Default)]
 pub(crate) struct Recovered {
     pub(crate) ledger: Ledger,
-    needed: BTreeMap<u64, Blob>,
+    needed: SmallMap<u64, Blob>,
     /// The position of its last record.
     pub(crate) position: u64,
     /// Whether the previous run may have had a higher commit index than the engine starts with.

@@ -11,7 +11,6 @@
 //! if the log still reaches its position, so that the node replays every record it had then. A
 //! missing or damaged file is ignored.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,7 +20,7 @@ use std::time::{Duration, Instant};
 use bytes::BytesMut;
 use synod_codec::{decode, encode, frame};
 use synod_consensus::Index;
-use synod_engine::{GroupId, Incarnation};
+use synod_engine::{GroupId, Incarnation, SmallMap};
 use synod_io::file::write_atomically;
 use synod_wal::horizon::{Horizon, HorizonWatch};
 use tracing::debug;
@@ -120,8 +119,8 @@ impl CommitMarks {
 
 /// Reads the index and position of each group saved by the previous run. Empty if the file is
 /// unreadable or from another incarnation.
-pub(crate) fn read(dir: &Path, incarnation: Incarnation) -> BTreeMap<GroupId, (Index, u64)> {
-    let Ok(bytes) = fs::read(file(dir)) else { return BTreeMap::new() };
+pub(crate) fn read(dir: &Path, incarnation: Incarnation) -> SmallMap<GroupId, (Index, u64)> {
+    let Ok(bytes) = fs::read(file(dir)) else { return SmallMap::new() };
     let marks = match frame::read(&mut BytesMut::from(&bytes[..]), MAX_BYTES) {
         Ok(Some(frame)) if frame.kind == MARKS => {
             decode::<(Incarnation, Vec<_>)>(&frame.payload).ok()
@@ -167,7 +166,7 @@ mod tests {
         assert!(read(5).is_empty(), "it is too early");
         file.write();
         let written = [(GroupId(1), (Index(7), 9)), (GroupId(3), (Index(1 << 40), 1 << 41))].into();
-        assert_eq!((read(5), read(6)), (written, BTreeMap::new()));
+        assert_eq!((read(5), read(6)), (written, SmallMap::new()));
         let path = dir.path().join("committed");
         let whole = fs::read(&path).unwrap();
         for damaged in [&whole[..20], &[], b"anything else, and more of it"] {

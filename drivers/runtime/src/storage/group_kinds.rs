@@ -12,12 +12,11 @@
 //!
 //! Next: [`crate::startup::recovery`], which uses it.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use synod_engine::GroupId;
+use synod_engine::{GroupId, SmallMap, SmallSet};
 
 use crate::api::groups::Groups;
 use crate::{IdentityError, Lock, SealedFile};
@@ -50,7 +49,7 @@ impl Lock {
     ///
     /// # Errors
     /// [`IdentityError`]; nothing in the directory was changed.
-    pub fn groups(&self) -> Result<BTreeMap<GroupId, GroupKind>, IdentityError> {
+    pub fn groups(&self) -> Result<SmallMap<GroupId, GroupKind>, IdentityError> {
         let kind = |(group, row): (GroupId, Row)| {
             let Row { service, log, blobs, .. } = row;
             (group, GroupKind { service, log, is_on: blobs.is_none() })
@@ -72,7 +71,7 @@ pub(crate) enum NameConflict {
 #[derive(Debug)]
 pub(crate) struct Kinds {
     file: SealedFile,
-    groups: BTreeMap<GroupId, Row>,
+    groups: SmallMap<GroupId, Row>,
     is_changed: bool,
 }
 
@@ -97,7 +96,7 @@ struct Row {
     log: String,
     /// Of a group that is switched off: snapshots that its records may need, in hexadecimal digits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    blobs: Option<BTreeSet<String>>,
+    blobs: Option<SmallSet<String>>,
 }
 
 impl Kinds {
@@ -110,7 +109,7 @@ impl Kinds {
             .read_or_copy(is_intact)
             .map_err(|error| IdentityError::unread(path.clone(), error))?;
         let Some(text) = text else {
-            return Ok(Self { file, groups: BTreeMap::new(), is_changed: false });
+            return Ok(Self { file, groups: SmallMap::new(), is_changed: false });
         };
         let damaged = |why: String| IdentityError::Damaged { file: path.clone(), why };
         let version: Version = toml::from_str(&text).map_err(|error| damaged(error.to_string()))?;
@@ -172,7 +171,7 @@ impl Kinds {
 
     /// Durably records which groups are hosted. A group that was just switched off keeps the
     /// `spare` blobs, which no hosted group needs.
-    pub(crate) fn settle(&mut self, hosted: &Groups, spare: &BTreeSet<u64>) -> io::Result<()> {
+    pub(crate) fn settle(&mut self, hosted: &Groups, spare: &SmallSet<u64>) -> io::Result<()> {
         for (group, row) in &mut self.groups {
             let is_on = hosted.slot(*group).is_some();
             if is_on != row.blobs.is_none() {
@@ -223,7 +222,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let mut kinds = Kinds::read(dir.path()).unwrap();
         kinds.name(KV, "kv", "raft").unwrap();
-        kinds.settle(&hosted(&[KV]), &BTreeSet::new()).unwrap();
+        kinds.settle(&hosted(&[KV]), &SmallSet::new()).unwrap();
         let mut kinds = Kinds::read(dir.path()).unwrap();
         kinds.name(KV, "kv", "raft").unwrap();
         let why = kinds.name(KV, "queue", "raft").unwrap_err();

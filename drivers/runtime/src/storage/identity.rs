@@ -10,14 +10,13 @@
 mod error;
 mod written;
 
-use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::FlockOperation;
 use rustix::io::Errno;
-use synod_engine::{ClusterId, Incarnation, NodeId};
+use synod_engine::{ClusterId, Incarnation, NodeId, SmallMap};
 use synod_io::file::create_dir_durably;
 use synod_wal::OpenError;
 
@@ -42,7 +41,7 @@ pub struct Identity {
     pub incarnation: Incarnation,
     /// The name of the engine that wrote the directory, if the engine has a name.
     pub engine: Option<String>,
-    peers: BTreeMap<NodeId, Incarnation>,
+    peers: SmallMap<NodeId, Incarnation>,
     /// Whether there has been a log: if it is gone, it was lost.
     pub(crate) log_begun: bool,
     is_repaired: bool,
@@ -278,7 +277,7 @@ impl Lock {
         let random = synod_io::random::u64();
         let incarnation =
             if joins { Incarnation::newcomer(random) } else { Incarnation::founder(random) };
-        let peers = BTreeMap::new();
+        let peers = SmallMap::new();
         let log_begun = false;
         let is_repaired = false;
         let engine = engine.map(str::to_owned);
@@ -353,7 +352,7 @@ impl Identity {
 
     /// The identity of this node in a new cluster, with no known peers.
     pub(crate) fn refounded(&self, cluster: ClusterId) -> Self {
-        Self { cluster, peers: BTreeMap::new(), ..self.clone() }
+        Self { cluster, peers: SmallMap::new(), ..self.clone() }
     }
 
     /// Writes the identity durably to `dir`.

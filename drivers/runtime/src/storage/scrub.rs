@@ -3,13 +3,12 @@
 //! Every state is in memory, so a repair needs no peer. A new snapshot replaces a damaged one, and
 //! also the records in a damaged segment of the log.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use synod_engine::{Blob, GroupId};
+use synod_engine::{Blob, GroupId, SmallMap};
 use synod_io::sync::lock;
 use synod_wal::disk::DiskFile;
 use synod_wal::scrub::{Scrubber, is_lost};
@@ -44,7 +43,7 @@ pub(crate) struct Scrub {
 #[derive(Default)]
 pub(crate) struct ScrubState {
     /// The newest snapshot of each group.
-    pub(crate) snapshots: BTreeMap<GroupId, Blob>,
+    pub(crate) snapshots: SmallMap<GroupId, Blob>,
     /// Set when a read has failed. The next pass then starts early.
     pub(crate) is_suspicious: bool,
     pub(crate) unrepaired: Vec<String>,

@@ -2,10 +2,10 @@
 //!
 //! The groups take turns of about one slice. A longer message is sent in [`pieces`].
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use synod_codec::frame;
-use synod_engine::GroupId;
+use synod_engine::{GroupId, SmallMap};
 
 use super::lane::FrameLane;
 use super::{SLICE_BYTES, pieces};
@@ -14,7 +14,7 @@ use super::{SLICE_BYTES, pieces};
 #[derive(Default)]
 pub(super) struct Backlog {
     /// Only queues that hold a message.
-    queues: BTreeMap<GroupId, Queue>,
+    queues: SmallMap<GroupId, Queue>,
     /// The keys of `queues`, in the order of their next turns.
     turns: VecDeque<GroupId>,
     bytes: usize,

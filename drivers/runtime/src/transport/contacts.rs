@@ -10,13 +10,12 @@
 //! [shared number](crate::Endpoints::share_maximum) in place of the HTTP address. Older versions
 //! ignore a contact without an address.
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use synod_consensus::{Contact, MAX_ADDRESS_BYTES, MAX_MEMBERS};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_io::sync::lock;
 
 /// Nodes with their advertised peer, client and HTTP addresses. The HTTP address may be empty. The
@@ -29,7 +28,7 @@ pub(crate) struct Contacts {
     own: Contact,
     http_address: String,
     maximum: Option<Arc<AtomicU64>>,
-    known: Mutex<BTreeMap<NodeId, Known>>,
+    known: Mutex<SmallMap<NodeId, Known>>,
     /// Whether a peer has refused this node as removed since the last session began.
     pub(crate) is_refused: AtomicBool,
 }
@@ -66,7 +65,7 @@ impl Contacts {
         Self { maximum, ..self }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Known>> {
+    fn lock(&self) -> MutexGuard<'_, SmallMap<NodeId, Known>> {
         lock(&self.known)
     }
 

@@ -7,13 +7,12 @@
 //! A duplicate takes no further part, even if the first process stops: it lacks the votes and
 //! entries of the first. It goes on sending hellos, so that its peers report it as long as it runs.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
-use synod_engine::{Incarnation, NodeId};
+use synod_engine::{Incarnation, NodeId, SmallMap};
 use synod_io::sync::lock;
 use tracing::error;
 
@@ -33,9 +32,9 @@ const FORGET: Duration = Duration::from_secs(10);
 /// The processes that hold sessions with this node, and their duplicates.
 #[derive(Debug, Default)]
 pub(crate) struct DuplicateDetector {
-    holders: Mutex<BTreeMap<NodeId, Holder>>,
+    holders: Mutex<SmallMap<NodeId, Holder>>,
     /// The last time at which a duplicate of each peer has called.
-    seen_at: Mutex<BTreeMap<NodeId, Instant>>,
+    seen_at: Mutex<SmallMap<NodeId, Instant>>,
     /// Whether a peer has refused this process as a duplicate.
     is_refused: AtomicBool,
 }
@@ -48,7 +47,7 @@ struct Holder {
     process: Option<u32>,
     /// Ends with the session.
     keepalive: Weak<Keepalive>,
-    rivals: BTreeMap<u32, Rival>,
+    rivals: SmallMap<u32, Rival>,
 }
 
 /// A process that has called during the session of another.
@@ -69,7 +68,7 @@ impl DuplicateDetector {
         keepalive: &Arc<Keepalive>,
     ) {
         let keepalive = Arc::downgrade(keepalive);
-        let holder = Holder { incarnation, process, keepalive, rivals: BTreeMap::new() };
+        let holder = Holder { incarnation, process, keepalive, rivals: SmallMap::new() };
         lock(&self.holders).insert(peer, holder);
     }
 

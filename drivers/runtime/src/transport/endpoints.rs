@@ -3,7 +3,6 @@
 //!
 //! Next: [`start_at`](crate::start_at).
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::net::{Shutdown, SocketAddr, TcpListener, ToSocketAddrs};
@@ -12,7 +11,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use socket2::{Domain, Protocol, Socket, Type};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_key::KeyFile;
 use synod_tls::{Connector, Tls};
 
@@ -25,7 +24,7 @@ const BACKLOG: i32 = 1_024;
 #[derive(Default)]
 pub struct Endpoints {
     pub(crate) listen: Vec<Reserved>,
-    pub(crate) peers: BTreeMap<NodeId, String>,
+    pub(crate) peers: SmallMap<NodeId, String>,
     pub(crate) advertised: Option<(String, String)>,
     pub(crate) http: String,
     pub(crate) resolver: Resolver,
@@ -52,7 +51,7 @@ impl Endpoints {
     /// Sets peer addresses as `host:port`, in addition to
     /// [`NodeConfig::peers`](crate::NodeConfig::peers). A name is resolved at every dial, and all
     /// its addresses are tried.
-    pub fn peers(mut self, peers: BTreeMap<NodeId, String>) -> Self {
+    pub fn peers(mut self, peers: SmallMap<NodeId, String>) -> Self {
         self.peers = peers;
         self
     }
@@ -61,7 +60,7 @@ impl Endpoints {
     /// which listens on the [addresses](OwnAddresses) of its own entry.
     ///
     /// The node advertises no address, because that would lead peers around a proxy or a tunnel.
-    pub fn fixed_group(members: BTreeMap<NodeId, String>) -> Self {
+    pub fn fixed_group(members: SmallMap<NodeId, String>) -> Self {
         Self { is_fixed: true, ..Self::default() }.peers(members).advertise("", "")
     }
 
@@ -249,6 +248,7 @@ impl Reserved {
 ///
 /// A child that another thread has just forked shares every socket until it executes its program.
 /// Closing the sockets would leave the addresses with that child, and a restart would fail.
+/// Only Linux lets a listener be shut down.
 pub(crate) struct HeldAddresses(Vec<Reserved>);
 
 impl HeldAddresses {

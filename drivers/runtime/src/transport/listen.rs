@@ -1,12 +1,11 @@
 //! Accepts incoming connections for links and blob transfers, passes clients on, and refuses others.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_io::sync::lock;
 use synod_net::{Arrival, Port};
 use synod_tls::{Certificate, Refused, Stream, send_and_close};
@@ -205,7 +204,7 @@ type ErrorSource = (Option<IpAddr>, Option<NodeId>);
 
 /// The complaints that were logged about each culprit, with the time of the first.
 #[derive(Default)]
-struct WarningLimiter(Mutex<BTreeMap<ErrorSource, (Instant, Vec<String>)>>);
+struct WarningLimiter(Mutex<SmallMap<ErrorSource, (Instant, Vec<String>)>>);
 
 impl WarningLimiter {
     fn log(&self, source: ErrorSource, what: &str) {

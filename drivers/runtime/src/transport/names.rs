@@ -3,10 +3,10 @@
 //! A name is resolved on a blocking thread at every dial, since it may now point to another
 //! machine. While a lookup fails or is slow, its previous addresses are used.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use synod_engine::SmallMap;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, timeout_at};
 
@@ -21,7 +21,7 @@ const SHORT_WAIT: Duration = Duration::from_millis(100);
 /// The lookup state of one peer's names.
 pub(crate) struct Names {
     resolver: Resolver,
-    known: BTreeMap<String, Name>,
+    known: SmallMap<String, Name>,
 }
 
 #[derive(Default)]
@@ -36,7 +36,7 @@ struct Name {
 
 impl Names {
     pub(crate) fn new(resolver: Resolver) -> Self {
-        Self { resolver, known: BTreeMap::new() }
+        Self { resolver, known: SmallMap::new() }
     }
 
     /// Returns the distinct addresses of `names`, in order, and the lookup errors. Waits up to

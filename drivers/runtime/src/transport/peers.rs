@@ -10,11 +10,11 @@
 //!
 //! The core updates the table when a membership changes. Other tasks read it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use synod_consensus::{MAX_MEMBERS, Membership};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_io::sync::lock;
 
 use super::outbox::Outbox;
@@ -31,13 +31,13 @@ pub(crate) struct Peer {
 /// All peers.
 pub(crate) struct Peers {
     me: NodeId,
-    hints: BTreeMap<NodeId, Vec<String>>,
+    hints: SmallMap<NodeId, Vec<String>>,
     max_outbox_bytes: usize,
     table: Mutex<Table>,
 }
 
 struct Table {
-    peers: BTreeMap<NodeId, Arc<Peer>>,
+    peers: SmallMap<NodeId, Arc<Peer>>,
     /// A group has no members yet.
     is_joining: bool,
     /// A group has no leader, as far as this node knows.
@@ -57,7 +57,7 @@ impl Peers {
     /// The peers of node `me`, of which the configuration knows these.
     pub(crate) fn new(
         me: NodeId,
-        mut hints: BTreeMap<NodeId, Vec<String>>,
+        mut hints: SmallMap<NodeId, Vec<String>>,
         max_outbox_bytes: usize,
     ) -> Self {
         hints.remove(&me);
@@ -66,7 +66,7 @@ impl Peers {
             hints,
             max_outbox_bytes,
             table: Mutex::new(Table {
-                peers: BTreeMap::new(),
+                peers: SmallMap::new(),
                 is_joining: true,
                 is_leaderless: true,
             }),
@@ -135,7 +135,7 @@ impl Peers {
         groups: impl Iterator<Item = &'a Membership>,
         relayed: impl IntoIterator<Item = NodeId>,
     ) -> Changes {
-        let mut wanted: BTreeMap<NodeId, Vec<String>> = BTreeMap::new();
+        let mut wanted: SmallMap<NodeId, Vec<String>> = SmallMap::new();
         let mut is_joining = false;
         for members in groups {
             is_joining |= members.is_empty();
@@ -188,8 +188,8 @@ impl Peers {
 pub(crate) fn address_hints(
     config: &NodeConfig,
     peers: impl IntoIterator<Item = (NodeId, String)>,
-) -> BTreeMap<NodeId, Vec<String>> {
-    let mut hints: BTreeMap<_, Vec<_>> = BTreeMap::new();
+) -> SmallMap<NodeId, Vec<String>> {
+    let mut hints: SmallMap<_, Vec<_>> = SmallMap::new();
     let numbers = config.peers.iter().map(|(node, address)| (*node, address.to_string()));
     for (node, address) in peers.into_iter().chain(numbers) {
         let addresses = hints.entry(node).or_default();

@@ -3,10 +3,8 @@
 //! A piece begins with the number of the message's bytes in later pieces: 32 bits, little endian.
 //! Each group has at most one unfinished message.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
-use synod_engine::GroupId;
+use synod_engine::{GroupId, SmallMap};
 
 use super::error::ProtocolError;
 use super::lane::FrameLane;
@@ -25,7 +23,7 @@ pub(super) fn push(lane: &mut FrameLane, group: GroupId, rest: &[u8]) -> usize {
 
 /// The unfinished messages of one session, each with its final length.
 #[derive(Default)]
-pub(super) struct Unfinished(BTreeMap<GroupId, (Vec<u8>, usize)>);
+pub(super) struct Unfinished(SmallMap<GroupId, (Vec<u8>, usize)>);
 
 impl Unfinished {
     /// Adds a piece, and returns the message if it is complete.

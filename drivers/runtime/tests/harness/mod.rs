@@ -1,6 +1,5 @@
 //! Shared test helpers: a state machine that keeps lines, and nodes that run Raft.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -8,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use synod_consensus::{Index, RestoreError, Role, StateMachine};
-use synod_engine::{ClusterId, NodeId};
+use synod_engine::{ClusterId, NodeId, SmallMap};
 use synod_raft::{Config, Raft};
 use synod_runtime::{Node, NodeConfig, Oneshot, Operation, Outcome, StartError, start};
 
@@ -65,7 +64,7 @@ pub(crate) const CLUSTER: ClusterId = ClusterId(0x5eed);
 /// A configuration with small files, for node `node` of a cluster that listens at `addresses`.
 pub(crate) fn config(node: u64, dir: &Path, addresses: &[SocketAddr]) -> NodeConfig {
     let ids = (1..).map(NodeId);
-    let peers: BTreeMap<NodeId, SocketAddr> = ids.zip(addresses.iter().copied()).collect();
+    let peers: SmallMap<NodeId, SocketAddr> = ids.zip(addresses.iter().copied()).collect();
     let listen = addresses[node as usize - 1];
     let mut config = NodeConfig::new(NodeId(node), CLUSTER, dir, listen, peers);
     config.limits.log_segment_bytes = 4 << 20;

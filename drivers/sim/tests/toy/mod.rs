@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use synod_engine::{
     Blob, Class, Context, Corrupt, Effect, Engine, Input, Instant, Invariants, LinkState, Message,
-    NodeId, Record, Sometimes, Sound, Stepped, Violation,
+    NodeId, Record, SmallMap, Sometimes, Sound, Stepped, Violation,
 };
 
 /// Keeps numbers.
@@ -26,7 +26,7 @@ pub struct Toy {
     /// The last number promised by each peer in each lane of this session.
     pub received: BTreeMap<(NodeId, u8), u64>,
     pub promised: BTreeSet<(NodeId, u64)>,
-    pub links: BTreeMap<NodeId, (LinkState, u32)>,
+    pub links: SmallMap<NodeId, (LinkState, u32)>,
     pub pings: u64,
     pub pinged: u64,
     pub carried: Vec<Blob>,
@@ -144,7 +144,7 @@ impl Engine for Toy {
             durable: Vec::new(),
             received: BTreeMap::new(),
             promised: BTreeSet::new(),
-            links: BTreeMap::new(),
+            links: SmallMap::new(),
             pings: 0,
             pinged: 0,
             carried: Vec::new(),
@@ -251,9 +251,9 @@ impl fmt::Display for Event {
 /// session.
 #[derive(Default)]
 pub struct Promises {
-    pub received: BTreeMap<NodeId, BTreeSet<u64>>,
+    pub received: SmallMap<NodeId, BTreeSet<u64>>,
     /// The numbers that became durable on each disk.
-    pub durable: BTreeMap<NodeId, Vec<u64>>,
+    pub durable: SmallMap<NodeId, Vec<u64>>,
     /// Whether messages travel in sessions.
     pub ordered: bool,
 }

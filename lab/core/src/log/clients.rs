@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 use synod_consensus::{Batch, Event, Index, Membership, Payload};
-use synod_engine::{NodeId, Token, Violation};
+use synod_engine::{NodeId, SmallMap, Token, Violation};
 
 use super::view::command_text;
 
@@ -42,7 +42,7 @@ pub(super) struct Clients {
     /// The writes that any node has applied, which stand in for the contents of snapshots.
     applied: BTreeMap<Index, String>,
     /// The last write that each node has applied.
-    registers: BTreeMap<NodeId, Write>,
+    registers: SmallMap<NodeId, Write>,
     /// The latest membership that any node has applied, if the members have changed.
     pub(super) members: Option<(Index, Arc<Membership>)>,
     /// The first violation of each invariant.

@@ -3,14 +3,13 @@
 //! The engine only elects. The data path is modelled here: a primary acknowledges a write at once,
 //! and its replicas copy its data whenever they can reach it.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use synod_election::failover::{
     Config, Failover, MEANINGS, Message, Progress, RULES, Request, Role, Safety, Shard,
 };
-use synod_engine::{Engine, NodeId, Token, Violation, Without};
+use synod_engine::{Engine, NodeId, SmallMap, Token, Violation, Without};
 use synod_error::{ErrorMessage, bail};
 use synod_lab::{Action, Goal, Setup, SimOf, Spec, System};
 use synod_sim::{Entry, Sim, Transport};
@@ -72,7 +71,7 @@ const WARM_UP: Duration = Duration::from_millis(1500);
 #[derive(Default)]
 struct Redis {
     /// The numbers of the writes on each node's disk.
-    data: BTreeMap<NodeId, Vec<usize>>,
+    data: SmallMap<NodeId, Vec<usize>>,
     /// The shard of each acknowledged write. Writes are numbered from 1.
     writes: Vec<usize>,
     traffic: Traffic,

@@ -3,14 +3,12 @@
 //! In production, ZAB supplies each node's last zxid and calls a new election when the leader is
 //! gone. Here the user sets the zxids, and [`needs_election`] stands in for ZAB's connections.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use serde_json::{Value, json};
 use synod_election::fle::{
     Config, Fle, MEANINGS, Notification, RULES, Request, Safety, State, Zxid,
 };
 use synod_engine::quorum::{Quorum, Voters};
-use synod_engine::{Engine, NodeId, Token, Violation, Without};
+use synod_engine::{Engine, NodeId, SmallMap, SmallSet, Token, Violation, Without};
 use synod_error::ErrorMessage;
 use synod_lab::{Action, Setting, Setup, SimOf, Spec, System};
 use synod_sim::{Entry, Sim, Transport};
@@ -62,9 +60,9 @@ const FIRST_WRITES: [u32; 7] = [2, 5, 4, 5, 3, 1, 4];
 struct ZooKeeper {
     voters: Quorum,
     /// The number of writes on each server's disk.
-    writes: BTreeMap<NodeId, u32>,
+    writes: SmallMap<NodeId, u32>,
     /// The servers that were told to look since their start. An observer has no vote that shows it.
-    has_looked: BTreeSet<NodeId>,
+    has_looked: SmallSet<NodeId>,
     traffic: Traffic,
 }
 
@@ -133,7 +131,7 @@ impl System for ZooKeeper {
         let writes = if setup.choice("histories") == "empty" { [0; 7] } else { FIRST_WRITES };
         let writes = setup.ids().into_iter().zip(writes).collect();
         let voters = Quorum::of(Voters::new((1..=voters).map(NodeId)));
-        Ok((Self { voters, writes, has_looked: BTreeSet::new(), traffic: Traffic::default() }, sim))
+        Ok((Self { voters, writes, has_looked: SmallSet::new(), traffic: Traffic::default() }, sim))
     }
 
     fn notes(&mut self, sim: &mut SimOf<Self>) -> Vec<String> {

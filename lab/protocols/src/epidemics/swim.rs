@@ -1,6 +1,5 @@
 //! SWIM: probes, suspicions and refutations.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -8,7 +7,7 @@ use serde_json::{Value, json};
 use synod_detector::{
     Config, Event, Health, Kind, MEANINGS, Message, RULES, Request, Sanity, Swim,
 };
-use synod_engine::{Engine, NodeId, Token, Violation, Without};
+use synod_engine::{Engine, NodeId, SmallMap, Token, Violation, Without};
 use synod_error::ErrorMessage;
 use synod_lab::{Action, Goal, Setup, SimOf, Spec, System};
 use synod_sim::{Entry, Sim};
@@ -55,7 +54,7 @@ const WARM_UP: Duration = Duration::from_secs(4);
 #[derive(Default)]
 struct Membership {
     /// For each member, the running nodes that do not list it as alive.
-    doubts: BTreeMap<NodeId, BTreeMap<NodeId, Health>>,
+    doubts: SmallMap<NodeId, SmallMap<NodeId, Health>>,
     traffic: Traffic,
 }
 

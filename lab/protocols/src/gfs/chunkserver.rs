@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use synod_engine::{Instant, NodeId, Without};
+use synod_engine::{Instant, NodeId, SmallSet, Without};
 
 use super::Rules;
 use super::message::{CHUNK_UNITS, Handle, Id, Message, Mutation, Outcome, units};
@@ -41,7 +41,7 @@ pub(super) struct Chunkserver {
     leases: BTreeMap<Handle, Instant>,
     last_serial: u64,
     /// The mutations that this primary has forwarded, with the secondaries that have not answered.
-    forwarded: BTreeMap<Id, (Mutation, BTreeSet<NodeId>)>,
+    forwarded: BTreeMap<Id, (Mutation, SmallSet<NodeId>)>,
     /// The revocations that wait for forwarded mutations.
     revoking: BTreeSet<Handle>,
 }
@@ -160,7 +160,7 @@ impl Chunkserver {
         self.apply(context, mutation);
 
         // Links keep their order, so the secondaries apply mutations by rising serial number.
-        let secondaries: BTreeSet<_> = SERVERS.into_iter().filter(|it| *it != self.node).collect();
+        let secondaries: SmallSet<_> = SERVERS.into_iter().filter(|it| *it != self.node).collect();
         secondaries.iter().for_each(|server| context.send(*server, Message::Forward(mutation)));
         self.forwarded.insert(id, (mutation, secondaries));
         context.set_timer(Timer::Timeout, FORWARD_TIMEOUT);

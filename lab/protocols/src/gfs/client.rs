@@ -1,10 +1,9 @@
 //! A client of the GFS model. It runs one request at a time.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallSet};
 
 use super::master::{LEASE, LOG, TABLE};
 use super::message::{Handle, Id, Message, Operation, Outcome, Query, primary};
@@ -30,7 +29,7 @@ struct Running {
     /// The chunk that the master has named in this attempt.
     handle: Option<Handle>,
     /// The servers that have the data of this attempt.
-    pushed: BTreeSet<NodeId>,
+    pushed: SmallSet<NodeId>,
 }
 
 impl Client {
@@ -55,7 +54,7 @@ impl Client {
 
     pub(super) fn begin(&mut self, context: &mut Context<'_>, request: u64, operation: Operation) {
         let id = Id { client: self.node, request, attempt: 0 };
-        let pushed = BTreeSet::new();
+        let pushed = SmallSet::new();
         self.running = Some(Running { id, operation, failures: 0, handle: None, pushed });
         self.ask_master(context, None);
     }

@@ -1,10 +1,10 @@
 //! The master of the GFS model: the namespace with its locks, leases, copy-on-write and recovery.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use synod_engine::{Instant, NodeId, Without};
+use synod_engine::{Instant, NodeId, SmallSet, Without};
 
 use super::Rules;
 use super::message::{Handle, Id, Message, Outcome, Query, primary};
@@ -38,9 +38,9 @@ pub(super) struct Master {
     queue: Vec<Pending>,
     /// The servers of each chunk that was written. They are not logged, because only a server
     /// knows what its disk still has (§2.6.2).
-    locations: BTreeMap<Handle, BTreeSet<NodeId>>,
+    locations: BTreeMap<Handle, SmallSet<NodeId>>,
     /// The servers that have not reported their chunks since the master's restart.
-    unreported: BTreeSet<NodeId>,
+    unreported: SmallSet<NodeId>,
 }
 
 #[derive(Clone, Debug)]
@@ -51,7 +51,7 @@ struct Pending {
     /// Whether orders to chunkservers are under way.
     has_ordered: bool,
     /// The new chunk of a copy-on-write, and the servers that have made it.
-    copy: Option<(Handle, BTreeSet<NodeId>)>,
+    copy: Option<(Handle, SmallSet<NodeId>)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -259,7 +259,7 @@ impl Master {
         if self.namespace.references(handle) > 1 && !is_leased {
             let (new, servers) = match pending.copy.take() {
                 Some(copy) => copy,
-                None => (self.namespace.new_handle()?, BTreeSet::new()),
+                None => (self.namespace.new_handle()?, SmallSet::new()),
             };
             if servers.len() < SERVERS.len() {
                 if !std::mem::replace(&mut pending.has_ordered, true) {

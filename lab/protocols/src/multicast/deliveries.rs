@@ -3,9 +3,9 @@
 //! The checks ignore the requested order, so that a user sees what a weaker order gives up. They
 //! compare only delivered messages, because a member that joins late rightly misses some.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use synod_engine::{NodeId, Violation};
+use synod_engine::{NodeId, SmallMap, Violation};
 use synod_error::{ErrorMessage, bail};
 use synod_multicast::ViewId;
 
@@ -21,7 +21,7 @@ const MAX_MESSAGES: usize = 100;
 #[derive(Default)]
 pub(super) struct Deliveries {
     sent: Vec<Sent>,
-    members: BTreeMap<NodeId, Member>,
+    members: SmallMap<NodeId, Member>,
     /// The first violation of each invariant.
     pub(super) violations: Vec<Violation>,
 }

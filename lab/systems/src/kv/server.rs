@@ -8,7 +8,7 @@ use synod_consensus::{
     Batch, Event as LogEvent, Index, Payload, Refusal, ReplicatedLog, Request, Role, Scripted,
     StateMachine,
 };
-use synod_engine::{Effect, Engine, Input, NodeId, To, Token, When};
+use synod_engine::{Effect, Engine, Input, NodeId, SmallMap, To, Token, When};
 use synod_kv_core::Store;
 use synod_kv_core::limits::{MAX_LEASE_MS, MAX_TICK_MS, MIN_LEASE_MS};
 use synod_kv_core::message::{Answer, Command, Query, Rejected, Response, SessionId};
@@ -28,7 +28,7 @@ pub(super) struct Server {
     waiting: BTreeMap<Token, Call>,
     last_token: u64,
     /// The last write of each client that changed the store. The store keeps its own table private.
-    executed: BTreeMap<NodeId, Call>,
+    executed: SmallMap<NodeId, Call>,
     keys: BTreeSet<String>,
     sessions_expire: bool,
 }

@@ -1,8 +1,8 @@
 //! Converts a node's file into the runtime's configuration.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use synod_engine::SmallMap;
 use synod_log::Part;
 use synod_runtime::{Endpoints, Founding, Identity, NodeConfig, Reserved};
 
@@ -31,7 +31,7 @@ impl Node {
             engine: self.engine.written(),
             joins: self.join,
             founds_when_empty: self.founds_when_empty,
-            ..NodeConfig::new(self.id(), self.cluster(), &self.dir, listen, BTreeMap::new())
+            ..NodeConfig::new(self.id(), self.cluster(), &self.dir, listen, SmallMap::new())
         }
     }
 

@@ -1,14 +1,13 @@
 //! The first part of a rejoin. The node runs no service, and keeps all its files until the other
 //! nodes have committed its replacement.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::time::{Duration, Instant};
 
 use synod_client::Nodes;
 use synod_consensus::rejoin::{Obstacle, Step, can_have_majority};
 use synod_consensus::{Change, MemberRole};
-use synod_engine::{Incarnation, NodeId, Sound};
+use synod_engine::{Incarnation, NodeId, SmallSet, Sound};
 use synod_http::rejoin::{answer_as_damaged, find_damaged};
 use synod_io::file::write_atomically;
 use synod_lifecycle::ClusterCommand;
@@ -64,7 +63,7 @@ pub struct Damaged<'a> {
     config: &'a Node,
     lock: Lock,
     last: LastMembers,
-    addresses: BTreeSet<String>,
+    addresses: SmallSet<String>,
     record: Record,
     /// Since when the others have been unable to form a majority, and the damaged nodes.
     hopeless: Option<(Instant, Vec<NodeId>)>,
@@ -221,7 +220,7 @@ impl<'a> Damaged<'a> {
         let silent = nodes.iter().filter(|node| node.report.is_err());
         let found = find_damaged(silent.map(|node| node.address.as_str())).await;
         let found = found.iter().filter(|found| found.cluster == self.config.cluster());
-        let mut damaged = BTreeSet::from_iter(found.map(|found| found.node));
+        let mut damaged = SmallSet::from_iter(found.map(|found| found.node));
         damaged.insert(self.config.id());
         let damaged = Vec::from_iter(damaged);
 

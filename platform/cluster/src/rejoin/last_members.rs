@@ -1,13 +1,12 @@
 //! The members as a running node last knew them. The log has them too, but a damaged node cannot
 //! read it, and its configuration may name none of the current members.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use synod_consensus::{Membership, StateMachine};
-use synod_engine::{ClusterId, NodeId};
+use synod_engine::{ClusterId, NodeId, SmallMap, SmallSet};
 use synod_http::HttpServer;
 use synod_io::task::{next_tick, spawn_blocking};
 use synod_runtime::{GroupKind, Handle, Lock, Reply};
@@ -23,9 +22,9 @@ pub(super) struct LastMembers {
     cluster: ClusterId,
     pub(super) members: Membership,
     /// The client address of each member, by id.
-    addresses: BTreeMap<u64, String>,
+    addresses: SmallMap<u64, String>,
     /// The services whose groups had this node as a member.
-    pub(super) services: BTreeSet<String>,
+    pub(super) services: SmallSet<String>,
 }
 
 impl LastMembers {
@@ -38,8 +37,8 @@ impl LastMembers {
         Self::read(config).unwrap_or_else(|| Self {
             cluster: config.cluster(),
             members: Membership::founded_by(&config.clients().into_keys().collect()),
-            addresses: BTreeMap::new(),
-            services: BTreeSet::new(),
+            addresses: SmallMap::new(),
+            services: SmallSet::new(),
         })
     }
 
@@ -58,7 +57,7 @@ impl LastMembers {
     }
 
     /// The client addresses at which other members may be found.
-    pub(super) fn other_addresses(&self, config: &Node) -> BTreeSet<String> {
+    pub(super) fn other_addresses(&self, config: &Node) -> SmallSet<String> {
         let saved = self.addresses.iter().map(|(id, address)| (NodeId(*id), address.clone()));
         let others = saved.chain(config.clients()).filter(|(node, _)| *node != config.id());
         others.map(|(_, address)| address).collect()

@@ -1,10 +1,11 @@
 //! The invariant checker, numbered as in the guide. Only events that reached a local user count;
 //! events lost in a crash do not.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 
-use synod_engine::{Effect, Engine, Invariants, NodeId, Sometimes, Stepped, Violation, ensure};
+use synod_engine::{
+    Effect, Engine, Invariants, NodeId, SmallMap, Sometimes, Stepped, Violation, ensure,
+};
 
 use super::{Bully, Role, Rules};
 use crate::Event;
@@ -14,7 +15,7 @@ use crate::promises::LeadershipCheck;
 #[derive(Clone, Hash, Debug, Default)]
 pub struct Safety {
     leaderships: LeadershipCheck,
-    now: BTreeMap<NodeId, Role>,
+    now: SmallMap<NodeId, Role>,
 }
 
 impl<R: Rules> Invariants<Bully<R>> for Safety {

@@ -1,10 +1,9 @@
 //! The vote rules, shared by the election among primaries and the election among hosts.
 
-use alloc::collections::BTreeSet;
 use core::time::Duration;
 
 use synod_engine::quorum::Voters;
-use synod_engine::{NodeId, Random};
+use synod_engine::{NodeId, Random, SmallSet};
 
 use super::{Cause, Rules};
 
@@ -34,7 +33,7 @@ impl Ballot {
 }
 
 /// Whether these votes elect a candidate.
-pub(super) fn is_elected(voters: &Voters, votes: &BTreeSet<NodeId>, rules: impl Rules) -> bool {
+pub(super) fn is_elected(voters: &Voters, votes: &SmallSet<NodeId>, rules: impl Rules) -> bool {
     let is_majority = if rules.primaries_vote() {
         voters.is_quorum(|voter| votes.contains(&voter))
     } else {

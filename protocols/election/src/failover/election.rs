@@ -1,9 +1,7 @@
 //! The election: a replica waits for its turn and stands, primaries vote.
 
-use alloc::collections::BTreeSet;
-
 use synod_consensus::Epoch;
-use synod_engine::{Context, NodeId};
+use synod_engine::{Context, NodeId, SmallSet};
 
 use super::ballot::{self, Ballot};
 use super::{Cause, Config, Failover, Message, Role, Rules, Timer};
@@ -55,7 +53,7 @@ impl<R: Rules> Failover<R> {
             context.send(other, request.clone());
         }
         self.known = epoch;
-        self.role = Role::Standing { epoch, votes: BTreeSet::new() };
+        self.role = Role::Standing { epoch, votes: SmallSet::new() };
         context.set_timer(Timer::Stand, self.config.timeout());
     }
 

@@ -1,12 +1,14 @@
 //! The invariant checker, numbered as in the guide. Only performed effects count; effects lost in a
 //! crash do not.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::sync::Arc;
 
 use synod_consensus::Epoch;
-use synod_engine::{Effect, Engine, Invariants, NodeId, Sometimes, Stepped, To, Violation, ensure};
+use synod_engine::{
+    Effect, Engine, Invariants, NodeId, SmallMap, SmallSet, Sometimes, Stepped, To, Violation,
+    ensure,
+};
 
 use super::{Cause, Config, Event, Failover, Message, Role, Rules, Shard, View};
 use crate::promises::LeadershipCheck;
@@ -19,12 +21,12 @@ pub struct Safety {
     candidates: Candidates,
     leaderships: LeadershipCheck,
     /// The candidate that each node voted for in each block of epochs.
-    votes: BTreeMap<(u64, NodeId), NodeId>,
+    votes: SmallMap<(u64, NodeId), NodeId>,
     /// For each epoch, the shards whose nodes voted for it.
-    support: BTreeMap<Epoch, BTreeSet<usize>>,
+    support: SmallMap<Epoch, SmallSet<usize>>,
     /// For each primary, the shards whose nodes have ever reported it as suspected.
-    missed: BTreeMap<NodeId, BTreeSet<usize>>,
-    now: BTreeMap<NodeId, View>,
+    missed: SmallMap<NodeId, SmallSet<usize>>,
+    now: SmallMap<NodeId, View>,
 }
 
 impl Safety {
@@ -35,10 +37,10 @@ impl Safety {
             shards: config.shards.clone(),
             candidates: config.candidates.clone(),
             leaderships: LeadershipCheck::where_leaders_return(),
-            votes: BTreeMap::new(),
-            support: BTreeMap::new(),
-            missed: BTreeMap::new(),
-            now: BTreeMap::new(),
+            votes: SmallMap::new(),
+            support: SmallMap::new(),
+            missed: SmallMap::new(),
+            now: SmallMap::new(),
         }
     }
 
@@ -48,7 +50,7 @@ impl Safety {
     }
 
     /// Whether these shards are a majority of those with slots.
-    fn is_majority(&self, of: Option<&BTreeSet<usize>>) -> bool {
+    fn is_majority(&self, of: Option<&SmallSet<usize>>) -> bool {
         let voting = |shard: &&usize| self.shards[**shard].has_slots;
         let all = self.shards.iter().filter(|shard| shard.has_slots).count();
         of.is_some_and(|shards| 2 * shards.iter().filter(voting).count() > all)

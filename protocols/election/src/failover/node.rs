@@ -1,6 +1,5 @@
 //! The failover engine: input dispatch and role changes.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -8,7 +7,9 @@ use core::convert::Infallible;
 use core::hash::{Hash, Hasher};
 
 use synod_consensus::Epoch;
-use synod_engine::{Context, Corrupt, Engine, Input, Instant, Narrative, NodeId, Scene, Sound};
+use synod_engine::{
+    Context, Corrupt, Engine, Input, Instant, Narrative, NodeId, Scene, SmallMap, Sound,
+};
 
 use super::data::Data;
 use super::operator::Mandate;
@@ -30,7 +31,7 @@ pub struct Failover<R = Sound> {
     pub(super) data: Data,
     pub(super) mandate: Option<Mandate>,
     /// By shard index, the replica that this node recently voted for.
-    pub(super) truces: BTreeMap<usize, NodeId>,
+    pub(super) truces: SmallMap<usize, NodeId>,
 }
 
 impl<R: Rules> Engine for Failover<R> {
@@ -55,7 +56,7 @@ impl<R: Rules> Engine for Failover<R> {
             peers: Peers::default(),
             data: Data::default(),
             mandate: None,
-            truces: BTreeMap::new(),
+            truces: SmallMap::new(),
             config: Arc::new(config),
         }
     }

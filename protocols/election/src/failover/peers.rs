@@ -1,15 +1,14 @@
 //! Failure detection from the heartbeats of peers.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 
 use super::Progress;
 
 /// The latest heartbeat of each peer.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(crate) struct Peers(BTreeMap<NodeId, PeerState>);
+pub(crate) struct Peers(SmallMap<NodeId, PeerState>);
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum PeerState {

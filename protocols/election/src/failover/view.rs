@@ -1,11 +1,10 @@
 //! A read-only view of a node, for traces and the lab.
 
-use alloc::collections::BTreeSet;
 use core::fmt;
 
 use serde::Serialize;
 use synod_consensus::Epoch;
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallSet};
 
 use super::Progress;
 use crate::Leadership;
@@ -39,7 +38,7 @@ pub enum Role {
         /// The epoch in which the replica would lead.
         epoch: Epoch,
         /// The nodes that have voted for it.
-        votes: BTreeSet<NodeId>,
+        votes: SmallSet<NodeId>,
     },
 }
 

@@ -5,12 +5,12 @@
 //! Two leaders in one round are not a violation, because the election does not guarantee a single
 //! leader.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 
 use synod_engine::quorum::Quorum;
-use synod_engine::{Invariants, NodeId, Sometimes, Stepped, Violation, ensure};
+use synod_engine::{Invariants, NodeId, SmallMap, SmallSet, Sometimes, Stepped, Violation, ensure};
 
 use super::node::Fle;
 use super::role::Role;
@@ -21,10 +21,10 @@ use super::{Round, Rules, State, Vote};
 /// The four invariants of the guide.
 #[derive(Clone, Hash, Debug, Default)]
 pub struct Safety {
-    held: BTreeMap<(Round, Vote), BTreeSet<NodeId>>,
-    settled: BTreeMap<(NodeId, u32), BTreeSet<NodeId>>,
-    led: BTreeMap<Round, BTreeSet<NodeId>>,
-    now: BTreeMap<NodeId, Now>,
+    held: BTreeMap<(Round, Vote), SmallSet<NodeId>>,
+    settled: BTreeMap<(NodeId, u32), SmallSet<NodeId>>,
+    led: BTreeMap<Round, SmallSet<NodeId>>,
+    now: SmallMap<NodeId, Now>,
 }
 
 /// A node's election state after its last step.

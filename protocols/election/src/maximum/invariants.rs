@@ -1,10 +1,11 @@
 //! The invariant checker, numbered as in the guide. Only events that reached a local user count;
 //! events lost in a crash do not.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 
-use synod_engine::{Effect, Engine, Invariants, NodeId, Sometimes, Stepped, Violation, ensure};
+use synod_engine::{
+    Effect, Engine, Invariants, NodeId, SmallMap, Sometimes, Stepped, Violation, ensure,
+};
 
 use super::{Maximum, Rules, View};
 use crate::Event;
@@ -14,7 +15,7 @@ use crate::promises::LeadershipCheck;
 #[derive(Clone, Hash, Debug, Default)]
 pub struct Safety {
     leaderships: LeadershipCheck,
-    now: BTreeMap<NodeId, View>,
+    now: SmallMap<NodeId, View>,
 }
 
 impl<R: Rules> Invariants<Maximum<R>> for Safety {

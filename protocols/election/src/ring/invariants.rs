@@ -1,11 +1,12 @@
 //! The invariant checker, numbered as in the guide. Only events that reached a local user count;
 //! events lost in a crash do not.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 
 use synod_consensus::Epoch;
-use synod_engine::{Effect, Engine, Invariants, NodeId, Sometimes, Stepped, Violation, ensure};
+use synod_engine::{
+    Effect, Engine, Invariants, NodeId, SmallMap, Sometimes, Stepped, Violation, ensure,
+};
 
 use super::{Message, Ring, Role, Rules, Token, View};
 use crate::promises::LeadershipCheck;
@@ -15,7 +16,7 @@ use crate::promises::LeadershipCheck;
 pub struct Safety {
     leaderships: LeadershipCheck,
     /// Each node's last role and round, and the highest candidate that it passed on in that round.
-    now: BTreeMap<NodeId, (Role, Epoch, Option<NodeId>)>,
+    now: SmallMap<NodeId, (Role, Epoch, Option<NodeId>)>,
 }
 
 impl<R: Rules> Invariants<Ring<R>> for Safety {

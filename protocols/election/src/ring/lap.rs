@@ -1,9 +1,7 @@
 //! A node's state for the current round, which is the core of the algorithm.
 
-use alloc::collections::BTreeSet;
-
 use synod_consensus::Epoch;
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallSet};
 
 use super::{Config, Variant};
 
@@ -14,7 +12,7 @@ pub(crate) struct Lap {
     pub(crate) round: Epoch,
     /// The candidates whose tokens this node has sent, including itself. No token is sent twice, so
     /// a dead node's token does not circulate forever.
-    sent: BTreeSet<NodeId>,
+    sent: SmallSet<NodeId>,
 }
 
 /// A node's reaction to a candidate's token.
@@ -29,7 +27,7 @@ pub(crate) struct Reaction {
 impl Lap {
     /// The round of this number, in which nothing was sent yet.
     pub(crate) fn new(round: Epoch) -> Self {
-        Self { round, sent: BTreeSet::new() }
+        Self { round, sent: SmallSet::new() }
     }
 
     /// The highest candidate that was sent on here, this node included.

@@ -1,9 +1,8 @@
 //! Reliable passing of tokens to the next live node.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use synod_engine::{Context, NodeId};
+use synod_engine::{Context, NodeId, SmallSet};
 
 use super::{Config, Message, Ring, Rules, Timer, Token};
 
@@ -15,7 +14,7 @@ pub(crate) struct Passing {
     /// The number of consecutive attempts that the successor did not acknowledge.
     vain: u32,
     /// Nodes that are skipped until a message from them arrives.
-    silent: BTreeSet<NodeId>,
+    silent: SmallSet<NodeId>,
 }
 
 impl Passing {

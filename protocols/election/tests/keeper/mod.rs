@@ -4,7 +4,6 @@
 //! Scripts drive replicated logs, so this engine acts as a log that is never written. Its epoch is
 //! the election round, and its initial entries define its standing.
 
-use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -18,7 +17,7 @@ use synod_election::fle::{self, Fle, Notification, Safety, State, Timer, View, Z
 use synod_engine::quorum::Voters;
 use synod_engine::{
     Context, Corrupt, Embeds, Engine, Input, Instant, Invariants, LinkState, Narrate, Narrative,
-    NodeId, Scene, Sometimes, Sound, Stepped, Token, Violation,
+    NodeId, Scene, SmallSet, Sometimes, Sound, Stepped, Token, Violation,
 };
 
 /// A node of a script.
@@ -27,7 +26,7 @@ pub(crate) struct Keeper {
     config: Config,
     fle: Fle,
     standing: Standing,
-    links: BTreeSet<NodeId>,
+    links: SmallSet<NodeId>,
 }
 
 /// The node and the voters. A node that is not a voter observes.
@@ -86,7 +85,7 @@ impl Engine for Keeper {
 
     fn new(config: Config) -> Self {
         let fle = Fle::new(fle::Config::new(config.node, config.voters.clone()));
-        Self { config, fle, standing: Standing::default(), links: BTreeSet::new() }
+        Self { config, fle, standing: Standing::default(), links: SmallSet::new() }
     }
 
     fn replay(&mut self, standing: Standing) -> Result<(), Corrupt> {

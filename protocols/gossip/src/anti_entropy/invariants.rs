@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 
 use bytes::Bytes;
-use synod_engine::{Effect, Engine, Invariants, NodeId, Sometimes, Stepped, Violation};
+use synod_engine::{Effect, Engine, Invariants, NodeId, SmallMap, Sometimes, Stepped, Violation};
 
 use super::message::size_bytes;
 use super::{Entry, Event, Replica, Rules, Stamp};
@@ -14,7 +14,7 @@ use super::{Entry, Event, Replica, Rules, Stamp};
 pub struct Sanity {
     written: BTreeMap<Stamp, Entry>,
     /// The stamp of each key at each node, since that node's last restart.
-    held: BTreeMap<NodeId, BTreeMap<Bytes, Stamp>>,
+    held: SmallMap<NodeId, BTreeMap<Bytes, Stamp>>,
     sent_bytes: usize,
 }
 

@@ -1,10 +1,9 @@
 //! The settings of a Paxos node.
 
-use alloc::collections::BTreeSet;
 use core::time::Duration;
 
 use synod_engine::quorum::Voters;
-use synod_engine::{ConfigError, NodeId, Sound};
+use synod_engine::{ConfigError, NodeId, SmallSet, Sound};
 
 /// The assignment of roles, the timeouts and the limits. The roles must be the same on all nodes.
 #[derive(Clone, Debug)]
@@ -12,11 +11,11 @@ pub struct Config<R = Sound> {
     /// This node.
     pub node: NodeId,
     /// The proposers. One is enough for progress. Several tolerate a crash, but may compete.
-    pub proposers: BTreeSet<NodeId>,
+    pub proposers: SmallSet<NodeId>,
     /// The acceptors. A majority of them chooses the value.
     pub acceptors: Voters,
     /// The nodes that must learn the outcome.
-    pub learners: BTreeSet<NodeId>,
+    pub learners: SmallSet<NodeId>,
     /// The learners that acceptors notify directly.
     pub learning: Learning,
     /// Base timeout of a ballot: several round trips and syncs. The first ballot is abandoned after
@@ -61,7 +60,7 @@ pub enum Learning {
     One(NodeId),
     /// Every acceptor notifies these learners, each of which notifies the others. Delay and message
     /// count lie between the other two modes.
-    Few(BTreeSet<NodeId>),
+    Few(SmallSet<NodeId>),
 }
 
 impl Learning {
@@ -96,7 +95,7 @@ impl Config<Sound> {
 impl<R> Config<R> {
     /// The defaults for `node`, where all `nodes` play all roles, with the safety rules `rules`.
     pub fn with_rules(node: NodeId, nodes: impl IntoIterator<Item = NodeId>, rules: R) -> Self {
-        let nodes: BTreeSet<_> = nodes.into_iter().collect();
+        let nodes: SmallSet<_> = nodes.into_iter().collect();
         Self {
             node,
             acceptors: nodes.iter().copied().collect(),
@@ -126,7 +125,7 @@ impl<R> Config<R> {
             (self.acceptors.is_empty(), "acceptors must name at least one node"),
             (self.learners.is_empty(), "learners must name at least one node"),
             (
-                self.learning == Learning::Few(BTreeSet::new()),
+                self.learning == Learning::Few(SmallSet::new()),
                 "learning must distinguish at least one learner",
             ),
             (
@@ -199,7 +198,7 @@ mod tests {
         assert!(
             Config::new(NodeId(1), []).check().unwrap_err().to_string().starts_with("proposers")
         );
-        for learning in [Learning::Few(BTreeSet::new()), Learning::One(NodeId(4))] {
+        for learning in [Learning::Few(SmallSet::new()), Learning::One(NodeId(4))] {
             let config = Config { learning, ..Config::new(NodeId(1), [1, 2, 3].map(NodeId)) };
             assert!(config.check().unwrap_err().to_string().starts_with("learning"));
         }

@@ -4,12 +4,13 @@
 //! of each acceptor, and the outcome that each node reported. Effects lost in a crash bind no node,
 //! so a promise counts when it is actually sent, not when the engine emits it.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 
 use synod_engine::quorum::Voters;
-use synod_engine::{Effect, Invariants, NodeId, Sometimes, Stepped, Violation, ensure};
+use synod_engine::{
+    Effect, Invariants, NodeId, SmallMap, SmallSet, Sometimes, Stepped, Violation, ensure,
+};
 
 use crate::basic::node::Paxos;
 use crate::basic::role::proposer::Phase;
@@ -19,14 +20,14 @@ use crate::basic::{Ballot, Event, Message, Proposal, Record, Rules, Timer, Value
 #[derive(Clone, Hash, Debug)]
 pub struct Safety {
     acceptors: Voters,
-    requested: BTreeSet<Value>,
+    requested: SmallSet<Value>,
     learned: Option<(NodeId, Value)>,
-    proposed: BTreeMap<Ballot, Value>,
+    proposed: SmallMap<Ballot, Value>,
     /// The acceptors that have reported an acceptance, with its ballot.
-    accepted: BTreeSet<(Ballot, NodeId)>,
+    accepted: SmallSet<(Ballot, NodeId)>,
     /// The lowest ballot in which a majority has accepted.
     chosen: Option<Proposal>,
-    revealed: BTreeMap<NodeId, Revealed>,
+    revealed: SmallMap<NodeId, Revealed>,
 }
 
 /// The state that a node has revealed, and must therefore never forget.
@@ -43,12 +44,12 @@ impl Safety {
     pub fn new(acceptors: Voters) -> Self {
         Self {
             acceptors,
-            requested: BTreeSet::new(),
+            requested: SmallSet::new(),
             learned: None,
-            proposed: BTreeMap::new(),
-            accepted: BTreeSet::new(),
+            proposed: SmallMap::new(),
+            accepted: SmallSet::new(),
             chosen: None,
-            revealed: BTreeMap::new(),
+            revealed: SmallMap::new(),
         }
     }
 

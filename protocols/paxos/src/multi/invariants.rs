@@ -1,7 +1,6 @@
 //! Checks the invariants of the [module](crate::multi) page incrementally, over the steps of all
 //! nodes. The cost of a check is proportional to what the step changed.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -9,7 +8,7 @@ use alloc::vec::Vec;
 use synod_codec::hash_chained;
 use synod_consensus::{Batch, Event, Index, Payload};
 use synod_engine::quorum::Quorum;
-use synod_engine::{Effect, NodeId, Sometimes, Stepped, To, Violation};
+use synod_engine::{Effect, NodeId, SmallMap, Sometimes, Stepped, To, Violation};
 use synod_log::ForwardedIndexes;
 
 use crate::Ballot;
@@ -20,14 +19,14 @@ use crate::multi::{Message, MultiPaxos, Record, Rules};
 #[derive(Clone, Hash, Debug, Default)]
 pub struct Invariants {
     /// The leader of each ballot.
-    leaders: BTreeMap<Ballot, NodeId>,
+    leaders: SmallMap<Ballot, NodeId>,
     /// The highest ballot whose leader was allowed to propose, and that leader.
     proposer: Option<(Ballot, NodeId)>,
     /// The history of each instance, from 1 on.
     instances: Vec<Instance>,
     /// The quorums in order, each with the instance after which it applies.
     quorums: Vec<(Index, Quorum)>,
-    nodes: BTreeMap<NodeId, Node>,
+    nodes: SmallMap<NodeId, Node>,
     /// The index that a leader assigned to each forwarded proposal.
     forwarded: ForwardedIndexes,
 }

@@ -2,11 +2,10 @@
 //! candidate asks an acceptor that knows more (*Paxos Made Simple* §2.3). The values come from
 //! memory, from disk, or as a snapshot if they are compacted.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use synod_consensus::{Batch, Index, Task};
-use synod_engine::{NodeId, TaskId};
+use synod_engine::{NodeId, SmallMap, TaskId};
 
 use crate::Ballot;
 use crate::multi::state::{Context, State};
@@ -22,10 +21,10 @@ const LARGE_ANSWER_BYTES: usize = 64 << 10;
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Serving {
     /// The disk read for each node: the task, the ballot of the request, and the first instance.
-    reading: BTreeMap<NodeId, (TaskId, Ballot, Index)>,
-    installs: BTreeMap<NodeId, Installing>,
+    reading: SmallMap<NodeId, (TaskId, Ballot, Index)>,
+    installs: SmallMap<NodeId, Installing>,
     /// The last large answer to each node: its first instance, and its size in bytes.
-    served: BTreeMap<NodeId, (Index, usize)>,
+    served: SmallMap<NodeId, (Index, usize)>,
 }
 
 /// A snapshot that was sent.

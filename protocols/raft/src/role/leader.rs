@@ -9,11 +9,10 @@ mod replication;
 mod rest;
 mod transfer;
 
-use alloc::collections::BTreeMap;
 use alloc::vec;
 
 use synod_consensus::{Batch, Index, Payload};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_log::{LeaderRequests, Transfer};
 
 use crate::progress::Progress;
@@ -26,7 +25,7 @@ use crate::{AppendResult, Message, Rules, Timer};
 /// The state of a leader: the progress of its followers and its own disk, and its pending requests.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Leader {
-    followers: BTreeMap<NodeId, Progress>,
+    followers: SmallMap<NodeId, Progress>,
     /// The last index that is durable locally. The leader counts itself only up to here.
     pub(crate) stored: Index,
     /// The index of this term's no-op. Once it is committed, the commit index is current (§8).
@@ -56,7 +55,7 @@ impl Leader {
 
         let noop = state.log.last().index.next();
         let mut leader = Self {
-            followers: BTreeMap::new(),
+            followers: SmallMap::new(),
             stored: Index::ZERO,
             noop,
             last_at_heartbeat: noop,

@@ -4,11 +4,10 @@
 //! a quorum accepts its epoch and no member of that quorum has a newer history. A node accepts each
 //! epoch from only one leader, so no two nodes lead the same epoch.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use synod_consensus::Epoch;
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap, SmallSet};
 
 use crate::message::Summary;
 use crate::role::Becomes;
@@ -19,11 +18,11 @@ use crate::{Message, Rules, Timer};
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Discovery {
     /// The newest epoch that each follower has accepted (CEPOCH).
-    infos: BTreeMap<NodeId, Epoch>,
+    infos: SmallMap<NodeId, Epoch>,
     /// The voters that accepted the chosen epoch, with summaries of their histories (ACKEPOCH).
-    accepted: BTreeMap<NodeId, Summary>,
+    accepted: SmallMap<NodeId, Summary>,
     /// The observers that accepted the epoch. They do not count towards the quorum.
-    observers: BTreeMap<NodeId, Summary>,
+    observers: SmallMap<NodeId, Summary>,
     /// The chosen epoch.
     epoch: Option<Epoch>,
 }
@@ -33,7 +32,7 @@ impl Discovery {
     pub(crate) fn new<R: Rules>(
         state: &mut State<R>,
         context: &mut Context<'_, R>,
-        mut infos: BTreeMap<NodeId, Epoch>,
+        mut infos: SmallMap<NodeId, Epoch>,
     ) -> Self {
         context.set_timer(Timer::Limit, state.discovery_limit());
         infos.insert(state.me(), state.epoch());
@@ -153,7 +152,7 @@ impl Discovery {
     /// The nodes that accepted the epoch, including `last`.
     pub(crate) fn accepted_by(&self, last: Option<NodeId>) -> Vec<NodeId> {
         let known = self.accepted.keys().copied();
-        let accepted: BTreeSet<NodeId> = known.chain(last).collect();
+        let accepted: SmallSet<NodeId> = known.chain(last).collect();
         accepted.into_iter().collect()
     }
 

@@ -9,10 +9,8 @@ mod reading;
 mod synchronisation;
 mod transfer;
 
-use alloc::collections::BTreeMap;
-
 use synod_consensus::{Batch, Index};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_log::{LeaderRequests, Transfer};
 
 use crate::message::Summary;
@@ -25,7 +23,7 @@ use crate::{Message, Rules, Timer};
 /// The state of a leader: the progress of its followers and its own disk, and its pending requests.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Leader {
-    followers: BTreeMap<NodeId, Progress>,
+    followers: SmallMap<NodeId, Progress>,
     /// The last index of the history at the start of this epoch. The leader's own entries follow.
     pub(crate) began: Index,
     /// Whether that history and this current epoch are durable locally.
@@ -48,7 +46,7 @@ pub(crate) struct Leader {
 
 impl Leader {
     /// The next index to send to each follower.
-    pub(crate) fn next_indexes(&self) -> BTreeMap<NodeId, Index> {
+    pub(crate) fn next_indexes(&self) -> SmallMap<NodeId, Index> {
         self.followers.iter().map(|(node, progress)| (*node, progress.next)).collect()
     }
 
@@ -69,7 +67,7 @@ impl Leader {
         context.send(state.me(), Message::AckNewLeader { epoch: state.epoch(), last: began });
 
         let mut leader = Self {
-            followers: BTreeMap::new(),
+            followers: SmallMap::new(),
             began,
             synced: false,
             stored: Index::ZERO,

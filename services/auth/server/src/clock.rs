@@ -1,9 +1,9 @@
 //! Checks of wall clocks: the one that dates an authority, and those of agents and storage nodes.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::time::{Duration, Instant};
 
+use synod_engine::SmallMap;
 use synod_io::{clock, duration};
 use synod_lifecycle::Problem;
 
@@ -32,7 +32,7 @@ pub fn check() -> io::Result<()> {
 
 /// The workers whose clocks differ from this node's, each with a description and its time.
 #[derive(Default)]
-pub(crate) struct WorkerClocks(BTreeMap<String, (String, Instant)>);
+pub(crate) struct WorkerClocks(SmallMap<String, (String, Instant)>);
 
 impl WorkerClocks {
     pub(crate) fn record(&mut self, worker: &str, time: Duration) {

@@ -14,12 +14,11 @@ mod mode;
 pub(crate) mod revocations;
 mod roster;
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use synod_cluster::config::Node;
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_error::ErrorMessage;
 use synod_http::backup::external::ExternalData;
 use synod_http::{HttpServer, Lifecycle};
@@ -58,7 +57,7 @@ pub(crate) struct Keeper {
     files: Mutex<Files>,
     roster: Mutex<Option<Arc<synod_rights::trust::Roster>>>,
     /// The failures of the last round, by kind.
-    problems: Mutex<BTreeMap<&'static str, Problem>>,
+    problems: Mutex<SmallMap<&'static str, Problem>>,
     pub(crate) worker_clocks: Mutex<WorkerClocks>,
 }
 

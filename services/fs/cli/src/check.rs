@@ -1,6 +1,6 @@
 //! `check`: names the files that lack copies, and with `--verify` reads every copy.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -8,6 +8,7 @@ use serde_json::json;
 use synod_cli::exit::{Exit, Result};
 use synod_cli::outln;
 use synod_cli::output::print_json;
+use synod_engine::SmallSet;
 use synod_fs_client::{Chunk, Client, Error, Fault, File, NodeId, Path, Refusal, SNAPSHOTS};
 
 use crate::About;
@@ -85,7 +86,7 @@ fn print(path: &str, damage: &Damage, json: bool) {
 /// Reads the copies on all servers that are up. The master accounts for the others.
 struct Verifier<'a> {
     client: &'a Client,
-    down: BTreeSet<NodeId>,
+    down: SmallSet<NodeId>,
 }
 
 impl<'a> Verifier<'a> {

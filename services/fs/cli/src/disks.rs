@@ -1,6 +1,5 @@
 //! `disks`: lists, drains and removes the disks of storage nodes, as `synod members` does members.
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
@@ -8,6 +7,7 @@ use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::output::{print_json, table};
 use synod_cli::{note, outln};
+use synod_engine::SmallSet;
 use synod_fs_client::disks::{DiskState, Drain, ServerSpace, Space};
 use synod_fs_client::{Affected, Client, NodeId};
 use tokio::time::sleep;
@@ -21,7 +21,7 @@ const NOTE_INTERVAL: Duration = Duration::from_secs(2);
 /// Time without progress after which the command gives up, unless `--timeout-ms` is given.
 const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
-type Disks = BTreeSet<NodeId>;
+type Disks = SmallSet<NodeId>;
 
 #[derive(Args, Debug)]
 pub(crate) struct DisksArgs {
@@ -74,7 +74,9 @@ impl Selection {
                 "node {id} is a member and no disk: use `synod members`; nothing was changed"
             )));
         }
-        let unknown: Disks = disks.extract_if(.., |id| !space.servers.contains_key(id)).collect();
+        let is_known = |id: &NodeId| space.servers.contains_key(id);
+        let unknown: Disks = disks.iter().copied().filter(|id| !is_known(id)).collect();
+        disks.retain(is_known);
         let mut absent = (!unknown.is_empty()).then(|| format!("there is no {}", name(&unknown)));
         if let Some(wanted) = &self.host {
             let on_host = only_disks(space).filter(|(_, disk)| host(disk) == Some(wanted));

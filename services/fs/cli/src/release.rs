@@ -1,6 +1,5 @@
 //! `release`: deletes the chunks that servers keep because the master has no record of them.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use indicatif::HumanBytes;
@@ -8,6 +7,7 @@ use serde_json::json;
 use synod_cli::exit::{Exit, Failure, Result};
 use synod_cli::outln;
 use synod_cli::output::confirm;
+use synod_engine::SmallMap;
 use synod_fs_client::disks::Kept;
 use synod_fs_client::{Client, NodeId};
 use tokio::time::sleep;
@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Time that the servers get for the deletion.
 const TIMEOUT: Duration = Duration::from_mins(2);
 
-pub(crate) fn list(unaccounted: &BTreeMap<NodeId, Kept>) {
+pub(crate) fn list(unaccounted: &SmallMap<NodeId, Kept>) {
     for (NodeId(id), kept) in unaccounted {
         outln!("unaccounted chunks on node {id}: {} ({})", kept.chunks, HumanBytes(kept.bytes));
     }

@@ -2,12 +2,11 @@
 //!
 //! Next: `Links::master` in `links.rs`, which carries each command and query to the master.
 
-use std::collections::BTreeMap;
 use std::io::ErrorKind::PermissionDenied;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synod_engine::{Instant, NodeId};
+use synod_engine::{Instant, NodeId, SmallMap};
 use synod_fs_core::client::Sessions;
 use synod_fs_namespace::chunks::{BLOCK_BYTES, Fault, RequestId};
 use synod_fs_namespace::{Answer, Command, Done, InodeId, PAGE, Query, Response};
@@ -176,7 +175,7 @@ impl Client {
     }
 
     /// The chunk servers.
-    pub async fn servers(&self) -> Result<BTreeMap<NodeId, Server>, Error> {
+    pub async fn servers(&self) -> Result<SmallMap<NodeId, Server>, Error> {
         Ok(ask!(self, Servers))
     }
 

@@ -1,8 +1,6 @@
 //! Requests of operators: the space and state of chunk servers, and checks of files.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap, SmallSet};
 use synod_fs_namespace::chunks::{Chunk, Fault};
 pub use synod_fs_namespace::disks::{
     Check, DamagedFile, DiskState, Kept, Profile, ServerSpace, Space, Totals, is_disk,
@@ -44,7 +42,7 @@ impl Client {
 
     /// The work that is left before `servers` can be removed. `None` for the few seconds in which
     /// it is unclear whether another server is running.
-    pub async fn departure(&self, servers: &BTreeSet<NodeId>) -> Result<Option<Drain>, Error> {
+    pub async fn departure(&self, servers: &SmallSet<NodeId>) -> Result<Option<Drain>, Error> {
         match self.query_disks(DiskQuery::Departure(servers.clone())).await? {
             DiskAnswer::Departure(drain) => Ok(drain),
             _ => Err(Error::unexpected()),
@@ -53,17 +51,17 @@ impl Client {
 
     /// Sets the state of all `disks`, or of none if one is unknown. [`DiskState::Removed`] fails with
     /// [`Error::Denied`] if the disks hold last copies, which [`departure`](Self::departure) lists.
-    pub async fn set_disks(&self, disks: &BTreeSet<NodeId>, state: DiskState) -> Result<(), Error> {
+    pub async fn set_disks(&self, disks: &SmallSet<NodeId>, state: DiskState) -> Result<(), Error> {
         self.change_disks(DiskCommand::Set(disks.clone(), state)).await
     }
 
     /// Removes `disks`, and accepts the loss of data that only they hold.
-    pub async fn abandon_disks(&self, disks: &BTreeSet<NodeId>) -> Result<(), Error> {
+    pub async fn abandon_disks(&self, disks: &SmallSet<NodeId>) -> Result<(), Error> {
         self.change_disks(DiskCommand::Abandon(disks.clone())).await
     }
 
     /// The replicas that running servers keep because the master cannot account for their deletion.
-    pub async fn unaccounted(&self) -> Result<BTreeMap<NodeId, Kept>, Error> {
+    pub async fn unaccounted(&self) -> Result<SmallMap<NodeId, Kept>, Error> {
         self.query_unaccounted(DiskQuery::Unaccounted).await
     }
 
@@ -71,12 +69,12 @@ impl Client {
     /// Returns those that are not deleted yet.
     pub async fn release_unaccounted(
         &self,
-        shown: &BTreeMap<NodeId, Kept>,
-    ) -> Result<BTreeMap<NodeId, Kept>, Error> {
+        shown: &SmallMap<NodeId, Kept>,
+    ) -> Result<SmallMap<NodeId, Kept>, Error> {
         self.query_unaccounted(DiskQuery::Release(shown.clone())).await
     }
 
-    async fn query_unaccounted(&self, query: DiskQuery) -> Result<BTreeMap<NodeId, Kept>, Error> {
+    async fn query_unaccounted(&self, query: DiskQuery) -> Result<SmallMap<NodeId, Kept>, Error> {
         match self.query_disks(query).await? {
             DiskAnswer::Unaccounted(servers) => Ok(servers),
             _ => Err(Error::unexpected()),

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use synod_engine::{FoundingId, NodeId};
+use synod_engine::{FoundingId, NodeId, SmallMap};
 use synod_fs_core::Sizes;
 use synod_fs_core::client::holders::{HolderRead, Input, Step};
 use synod_fs_core::client::master::{Failure, MasterCall, Masters};
@@ -70,8 +70,8 @@ struct Known {
     founding: Option<FoundingId>,
     /// The node that has answered at each address.
     greeted: BTreeMap<String, NodeId>,
-    servers: BTreeMap<NodeId, Server>,
-    idle: BTreeMap<NodeId, Vec<(Connection, Instant)>>,
+    servers: SmallMap<NodeId, Server>,
+    idle: SmallMap<NodeId, Vec<(Connection, Instant)>>,
 }
 
 impl Links {
@@ -384,7 +384,7 @@ impl Links {
         peers.set_up(server, false);
     }
 
-    fn learn(&self, servers: BTreeMap<NodeId, Server>) {
+    fn learn(&self, servers: SmallMap<NodeId, Server>) {
         for (_, member) in servers.iter().filter(|(id, _)| !is_disk(**id)) {
             lock(&self.masters).add(&member.address);
         }
@@ -435,7 +435,7 @@ mod tests {
                 let earlier = counter.load(Relaxed);
                 let answer = move |request: Request| match request {
                     Request::Query(query) if is_fatal(&query, earlier) => None,
-                    Request::Query(_) => Some(reply(Answer::Servers(BTreeMap::new()))),
+                    Request::Query(_) => Some(reply(Answer::Servers(SmallMap::new()))),
                     _ => Some(Connection::frame(&Err::<(), _>(Declined::Unknown))),
                 };
                 if serve(stream, answer).await.is_ok() {

@@ -1,10 +1,9 @@
 //! Finds the lost bytes of a chunk, and reads many files when some of them are lost.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Mutex;
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallSet};
 use synod_fs_core::Sizes;
 use synod_fs_namespace::chunks::{Chunk, Fault};
 use synod_io::sync::lock;
@@ -71,7 +70,7 @@ fn split(range: Range<u32>, part_bytes: u32) -> impl Iterator<Item = Range<u32>>
 pub struct LossDetector {
     client: Client,
     /// The servers that were down when a read last timed out.
-    down: Mutex<BTreeSet<NodeId>>,
+    down: Mutex<SmallSet<NodeId>>,
 }
 
 impl LossDetector {

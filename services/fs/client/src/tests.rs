@@ -1,10 +1,10 @@
 //! Tests of the client against a mock node, which is both master and chunk server.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};
 
 use serde::Serialize;
+use synod_engine::SmallMap;
 use synod_fs_namespace::{Answer, Query};
 use synod_io::sync::lock;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -68,7 +68,7 @@ async fn start<S: Send + 'static>(
     let handle = move |request: Request| match request {
         Request::StaleQuery(_) => Some(Connection::frame(&Err::<(), _>(Declined::Unknown))),
         Request::Query(Query::Servers) => {
-            Some(reply(Answer::Servers(BTreeMap::from([(NODE, server.clone())]))))
+            Some(reply(Answer::Servers(SmallMap::from([(NODE, server.clone())]))))
         }
         request => Some(answer(&mut lock(&shared), request)),
     };

@@ -1,6 +1,5 @@
 //! Serializes the state for snapshots of the log: the rows of all tables, one page per piece.
 
-use alloc::collections::BTreeSet;
 use alloc::string::ToString;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -10,7 +9,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_codec::{decode, to_vec};
 use synod_consensus::RestoreError;
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallSet};
 
 use crate::chunks::Handle;
 use crate::features::Feature;
@@ -41,7 +40,7 @@ enum Row {
     YoungSession(u64, (u64, Response)),
     OldSession(u64, (u64, Response)),
     /// Present only in an upgraded state, since older programs cannot read it.
-    Draining(BTreeSet<NodeId>),
+    Draining(SmallSet<NodeId>),
     /// This row and those below are present only in an extended state.
     Extended,
     Disk(DiskRow),

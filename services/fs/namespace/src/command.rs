@@ -1,7 +1,6 @@
 //! The commands in the master's log, and their responses.
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -9,7 +8,7 @@ use crate::chunks::{CHUNK_BYTES, Commit, Handle, Lease, RequestId, Stamp, Versio
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_consensus::Epoch;
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallSet};
 
 use crate::disks::{DiskCommand, DiskDuty};
 use crate::inode::{InodeError, Op, Outcome, ReservationId, SessionId};
@@ -230,7 +229,7 @@ pub enum Duty {
         trash_ms: u64,
     },
     /// Sets the servers that get no new chunks. Only proposed when every node is upgraded.
-    Drain(BTreeSet<NodeId>),
+    Drain(SmallSet<NodeId>),
     /// Drops a removed server from the list, unless it holds a chunk.
     Forget(NodeId),
     /// Allows the commands for inodes and disks. Only proposed at feature level 3, like the next.

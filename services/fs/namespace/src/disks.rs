@@ -5,13 +5,12 @@
 //! [`Roster`](crate::Roster), so that disks drain, restart and leave as members do.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap, SmallSet};
 
 use crate::chunks::Lease;
 use crate::quotas::Room;
@@ -84,10 +83,10 @@ pub enum DiskCommand {
     Add,
     /// Sets the state of all these disks, or of none if one is [`Error::NotFound`](crate::Error::NotFound).
     /// [`DiskState::Restarting`] affects only those that are active.
-    Set(BTreeSet<NodeId>, DiskState),
+    Set(SmallSet<NodeId>, DiskState),
     /// Removes these disks even if they hold last copies. The server writes [`Set`](Self::Set) to
     /// the log in its place.
-    Abandon(BTreeSet<NodeId>),
+    Abandon(SmallSet<NodeId>),
     /// Skips a number of chunk handles that these random bits decide. Only a member's own server
     /// proposes this. The first such command begins feature level 7.
     SkipHandles(u64),
@@ -120,7 +119,7 @@ pub enum DiskQuery {
     Check(Path, u64),
     /// The work that is left before these servers can be removed. The leader's server computes the
     /// answer with [`Namespace::departure`](crate::Namespace::departure).
-    Departure(BTreeSet<NodeId>),
+    Departure(SmallSet<NodeId>),
     /// The disk that was last [mounted](DiskCommand::Mount) at this place. Any member answers.
     DiskAt(u64),
     /// A server's report of its unaccounted replicas.
@@ -129,7 +128,7 @@ pub enum DiskQuery {
     Unaccounted,
     /// Has these servers delete their unaccounted replicas, if they still report these amounts. The
     /// answer is [`DiskAnswer::Unaccounted`].
-    Release(BTreeMap<NodeId, Kept>),
+    Release(SmallMap<NodeId, Kept>),
 }
 
 /// The answer to a [`DiskQuery`].
@@ -158,7 +157,7 @@ pub enum DiskAnswer {
         is_released: bool,
     },
     /// The servers that have unaccounted replicas.
-    Unaccounted(BTreeMap<NodeId, Kept>),
+    Unaccounted(SmallMap<NodeId, Kept>),
 }
 
 /// The replicas that a server keeps because the master cannot account for their deletion.
@@ -233,7 +232,7 @@ pub struct Receipt {
 #[non_exhaustive]
 pub struct Space {
     /// The members and disks that have reported, until they are removed and hold no chunk.
-    pub servers: BTreeMap<NodeId, ServerSpace>,
+    pub servers: SmallMap<NodeId, ServerSpace>,
 }
 
 /// The space of one chunk server.

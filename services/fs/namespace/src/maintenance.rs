@@ -3,13 +3,12 @@
 //! `monitor` tracks the servers, `repairs` schedules the movement of chunks, and `planner` chooses
 //! their servers.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::Epoch;
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_replica::{Duties, Orders};
 
 use crate::chunks::Lease;
@@ -31,7 +30,7 @@ pub struct Maintenance {
     monitor: Monitor,
     repairs: Repairs,
     /// Leases of repairs, by their primary. Each goes out with the answer to its next heartbeat.
-    unsent: BTreeMap<NodeId, Vec<Lease>>,
+    unsent: SmallMap<NodeId, Vec<Lease>>,
 }
 
 fn entry(epoch: Epoch, duty: Duty) -> Bytes {

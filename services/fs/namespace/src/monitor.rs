@@ -1,10 +1,9 @@
 //! The leader's view of the chunk servers: their heartbeats, and their place in the lifecycle.
 
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 
 use crate::disks::{DiskAnswer, DiskDuty, DiskState, Receipt, Report, ServerSpace, Space};
 use crate::features::Feature;
@@ -29,9 +28,9 @@ pub(crate) struct Monitor {
     /// The roster in these reports includes the disks.
     pub(crate) reports: Reports,
     members: Option<Roster>,
-    processes: BTreeMap<NodeId, Process>,
+    processes: SmallMap<NodeId, Process>,
     /// The time at which this leader first saw each disk's planned restart.
-    restarts_ms: BTreeMap<NodeId, u64>,
+    restarts_ms: SmallMap<NodeId, u64>,
 }
 
 /// The sender of a server's last accepted [`Report`].
@@ -149,7 +148,9 @@ impl Monitor {
         }
         if disk.is_none() && !state.has_server(id) {
             let members = &self.members.as_ref().ok_or(Error::AskLeader)?.members;
-            members.get(&id).ok_or(Error::NotFound)?;
+            if !members.contains(&id) {
+                return Err(Error::NotFound);
+            }
         }
         if disk == Some(DiskState::Removed) && !state.has_server(id) {
             return Ok(DiskAnswer::Report(Receipt { is_removed: true, ..Receipt::default() }));

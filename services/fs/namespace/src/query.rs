@@ -9,7 +9,7 @@ use core::ops::Range;
 
 use crate::chunks::{Chunk, Handle, Lease, Version};
 use serde::{Deserialize, Serialize};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 
 use crate::disks::{DiskAnswer, DiskQuery};
 use crate::inode::{InodeAnswer, InodeError, InodeQuery};
@@ -69,7 +69,7 @@ pub enum Answer {
     /// The oldest first.
     Trash(Vec<Deleted>),
     /// All servers that have reported, until they are removed and hold no chunk.
-    Servers(BTreeMap<NodeId, Server>),
+    Servers(SmallMap<NodeId, Server>),
     /// The holdings within a range of handles.
     Holdings(Holdings),
     /// The health of the whole file system.
@@ -200,7 +200,7 @@ pub struct Health {
     /// Chunks without an intact copy on a live server.
     pub unavailable: u64,
     /// Each server.
-    pub servers: BTreeMap<NodeId, ServerHealth>,
+    pub servers: SmallMap<NodeId, ServerHealth>,
 }
 
 /// The health of a chunk server.

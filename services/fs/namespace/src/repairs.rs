@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use core::mem::take;
 
 use synod_codec::hash_chained;
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 
 use crate::chunks::Handle;
 use crate::features::Feature;
@@ -44,9 +44,9 @@ pub(crate) struct Repairs {
     /// The next chunk to scan.
     cursor: Handle,
     /// The servers that were down, draining or restarting at the last tick.
-    unusual: BTreeMap<NodeId, [bool; 3]>,
+    unusual: SmallMap<NodeId, [bool; 3]>,
     /// Servers whose chunks are being examined, with the next chunk of each.
-    sweeps: BTreeMap<NodeId, Handle>,
+    sweeps: SmallMap<NodeId, Handle>,
     /// Chunks to examine at the next tick.
     suspects: BTreeSet<Handle>,
     queue: BTreeSet<(Urgency, Handle)>,
@@ -58,7 +58,7 @@ pub(crate) struct Repairs {
     /// The urgency of each repair that has started and not succeeded.
     tried: BTreeMap<Handle, Urgency>,
     /// Bytes that each server has been granted ahead of its bandwidth.
-    debt_bytes: BTreeMap<NodeId, u64>,
+    debt_bytes: SmallMap<NodeId, u64>,
 }
 
 /// A repair that was proposed.
@@ -77,7 +77,7 @@ struct Round {
     allowance_bytes: u64,
     searches: usize,
     /// Servers that a repair of this urgency waits for. Less urgent repairs leave them alone.
-    awaited: BTreeMap<NodeId, Urgency>,
+    awaited: SmallMap<NodeId, Urgency>,
     chains: Vec<(Handle, Vec<NodeId>)>,
 }
 
@@ -151,7 +151,7 @@ impl Repairs {
         let states = state.servers.all().iter().map(|(id, server)| {
             (*id, [!server.is_up, state.servers.is_draining(*id), reports.is_restarting(*id)])
         });
-        let unusual: BTreeMap<_, _> = states.filter(|(_, flags)| flags.contains(&true)).collect();
+        let unusual: SmallMap<_, _> = states.filter(|(_, flags)| flags.contains(&true)).collect();
         for id in unusual.keys().chain(self.unusual.keys()) {
             if unusual.get(id) != self.unusual.get(id) {
                 self.sweeps.insert(*id, Handle::default());

@@ -1,12 +1,12 @@
 //! The leader's knowledge of the chunk servers that is not in the log.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::sync::Arc;
 use core::ops::Range;
 
 use serde::{Deserialize, Serialize};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 
 use crate::chunks::Handle;
 use crate::monitor::TAKEOVER_MS;
@@ -32,17 +32,17 @@ pub struct Reports {
     /// Time since the leader began. It is counted in timer events, so that a leader that was
     /// paused does not take all servers for dead.
     pub(crate) now_ms: u64,
-    pub(crate) last_heartbeat_ms: BTreeMap<NodeId, u64>,
+    pub(crate) last_heartbeat_ms: SmallMap<NodeId, u64>,
     /// Replicas that are damaged, stale or missing.
-    pub(crate) damaged: BTreeMap<NodeId, BTreeSet<Handle>>,
+    pub(crate) damaged: SmallMap<NodeId, BTreeSet<Handle>>,
     pub(crate) roster: Roster,
     /// Servers that may have more damage than they have reported. The value is the end of their
     /// reports since handle 0, and `None` if one was lost.
     #[serde(skip)]
-    pub(crate) unfinished: BTreeMap<NodeId, Option<Handle>>,
+    pub(crate) unfinished: SmallMap<NodeId, Option<Handle>>,
     /// The time at which each of those servers last became unfinished.
     #[serde(skip)]
-    unfinished_at_ms: BTreeMap<NodeId, u64>,
+    unfinished_at_ms: SmallMap<NodeId, u64>,
     /// `None` if nobody reads damaged chunks. All their bytes then count as lost.
     #[serde(skip)]
     losses: Option<Arc<Losses>>,
@@ -50,7 +50,7 @@ pub struct Reports {
     #[serde(skip)]
     counts_unread: bool,
     #[serde(skip)]
-    duplicates: BTreeMap<NodeId, Duplicate>,
+    duplicates: SmallMap<NodeId, Duplicate>,
 }
 
 impl Reports {

@@ -5,12 +5,11 @@
 //! Next: `paths.rs` for a change by path, `ops.rs` for inodes and objects, `writes.rs` for the
 //! writes to chunks, and `reads.rs` for queries.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use synod_consensus::{Epoch, Index, RestoreError, StateMachine};
-use synod_engine::{NodeId, Without};
+use synod_engine::{NodeId, SmallSet, Without};
 
 use crate::chunks::{Handle, RequestId, Rules, Stamp};
 use crate::disks::DiskCommand;
@@ -209,7 +208,7 @@ impl Namespace {
         }
     }
 
-    fn set_draining(&mut self, draining: BTreeSet<NodeId>) {
+    fn set_draining(&mut self, draining: SmallSet<NodeId>) {
         self.context.enable(Feature::Draining);
         if *self.servers.draining() != draining {
             // A chain may contain a server that drains now, or be short because one was draining.

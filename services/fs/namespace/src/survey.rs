@@ -9,7 +9,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallSet};
 
 use crate::chunks::{Chunk, Handle};
 use crate::disks::{Check, DamagedFile, DiskState};
@@ -59,9 +59,9 @@ pub struct Survey {
     /// The other chunks that have too few copies.
     pub under_replicated: Affected,
     /// Servers that are being drained, or were removed and still hold chunks.
-    pub draining: BTreeSet<NodeId>,
+    pub draining: SmallSet<NodeId>,
     /// Servers in a planned restart.
-    pub restarting: BTreeSet<NodeId>,
+    pub restarting: SmallSet<NodeId>,
 }
 
 /// The work that is left before a server can be removed.
@@ -163,11 +163,11 @@ impl Namespace {
     /// Reports what depends on `server`. Returns `None` while it is unclear whether another server
     /// is running, or still has its copies.
     pub fn drain(&self, reports: &Reports, server: NodeId) -> Option<Drain> {
-        self.departure(reports, &BTreeSet::from([server]))
+        self.departure(reports, &SmallSet::from([server]))
     }
 
     /// Like [`Self::drain`], for servers that leave together.
-    pub fn departure(&self, reports: &Reports, leaving: &BTreeSet<NodeId>) -> Option<Drain> {
+    pub fn departure(&self, reports: &Reports, leaving: &SmallSet<NodeId>) -> Option<Drain> {
         let mut running = BTreeSet::new();
         for &id in
             self.servers.all().keys().filter(|id| !leaving.contains(id) && self.servers.is_up(**id))

@@ -1,11 +1,11 @@
 //! A member's answers to storage nodes, which ask whether their callers may send a request.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_fs_client::wire::{Action, Authorization, Declined, Inquiry, Presented};
 use synod_http::{Caller, Origin, Unidentified};
 use synod_io::socket::own_uid;
@@ -28,7 +28,7 @@ pub(crate) struct Callers {
     /// Remembered so that a password is not verified for every request.
     known: Mutex<HashMap<Presented, Caller>>,
     /// The disks with an older revocation list than this node's, and the time of their last report.
-    outdated: Mutex<BTreeMap<NodeId, Instant>>,
+    outdated: Mutex<SmallMap<NodeId, Instant>>,
 }
 
 impl Callers {

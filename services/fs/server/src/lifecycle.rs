@@ -1,12 +1,11 @@
 //! The file system's answers to operator commands.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use synod_engine::{ClusterId, NodeId};
+use synod_engine::{ClusterId, NodeId, SmallMap};
 use synod_fs_namespace::disks::{DiskState, Kept, is_disk};
 use synod_fs_namespace::{Affected, Drain, Namespace, Reports, Survey};
 use synod_http::backup::external::ExternalData;
@@ -32,7 +31,7 @@ pub(crate) struct FileLifecycle {
     node: Arc<Node>,
     master: Arc<Master>,
     /// Members without a chunk server, and the time at which a drain first waited for each.
-    unregistered: Mutex<BTreeMap<NodeId, Instant>>,
+    unregistered: Mutex<SmallMap<NodeId, Instant>>,
 }
 
 impl Lifecycle for FileLifecycle {
@@ -264,7 +263,7 @@ fn add_chunk_health(health: &mut Health, survey: &Survey) {
     health.gauge("files_lost", "Files with bytes that no running node has.", lost.files);
 }
 
-fn add_unaccounted(health: &mut Health, servers: &BTreeMap<NodeId, Kept>) {
+fn add_unaccounted(health: &mut Health, servers: &SmallMap<NodeId, Kept>) {
     let count = servers.values().map(|kept| kept.chunks).fold(0, u64::saturating_add);
     if count > 0 {
         let holders = nodes(&Vec::from_iter(servers.keys().copied()));

@@ -7,13 +7,12 @@
 //! Next: the runtime's `Handle::write` takes a command to the log, which calls `apply` in
 //! `namespace/src/state.rs`. A query goes to `read` there. `connection.rs` sends the result back.
 
-use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use synod_consensus::{Outcome, Refusal, Role, StateMachine};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallSet};
 use synod_fs_client::wire::Declined;
 use synod_fs_namespace::chunks::RequestId;
 use synod_fs_namespace::disks::{DiskAnswer, DiskCommand, DiskQuery, is_disk};
@@ -79,7 +78,7 @@ pub(crate) struct Master {
     pub(crate) removals: tokio::sync::Mutex<()>,
     survey: Scan<Survey>,
     trashed_bytes: Estimate,
-    departure: Scan<Option<Drain>, BTreeSet<NodeId>>,
+    departure: Scan<Option<Drain>, SmallSet<NodeId>>,
 }
 
 impl Master {

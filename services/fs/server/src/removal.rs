@@ -1,8 +1,6 @@
 //! Refuses the removal of disks that hold last copies, unless the request accepts their loss.
 
-use std::collections::BTreeSet;
-
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallSet};
 use synod_fs_client::wire::Declined;
 use synod_fs_namespace::Command;
 use synod_fs_namespace::disks::{DiskCommand, DiskState};
@@ -32,7 +30,7 @@ pub(crate) async fn admit<'a>(
     }
 }
 
-async fn check(master: &Master, mut disks: BTreeSet<NodeId>) -> Result<(), Declined> {
+async fn check(master: &Master, mut disks: SmallSet<NodeId>) -> Result<(), Declined> {
     let (state, reports) = master.inspect().await?;
     // The state itself refuses unknown disks. A repeated removal loses nothing more.
     disks.retain(|id| state.disk_state(*id).is_some_and(|disk| disk != DiskState::Removed));

@@ -1,11 +1,10 @@
 //! Finds the disks whose drain makes no progress.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use synod_consensus::Role;
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_fs_namespace::disks::{DiskAnswer, DiskQuery, DiskState, Space};
 use synod_fs_namespace::{Answer, Query};
 use synod_io::sync::lock;
@@ -20,7 +19,7 @@ pub(crate) const STUCK_TIME: Duration = Duration::from_secs(60);
 
 /// The number of chunks on each draining disk, and the time at which it last fell.
 #[derive(Default)]
-pub(crate) struct Stalls(BTreeMap<NodeId, (u64, Instant)>);
+pub(crate) struct Stalls(SmallMap<NodeId, (u64, Instant)>);
 
 impl Stalls {
     fn observe(&mut self, space: &Space, now: Instant) {

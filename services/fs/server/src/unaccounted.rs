@@ -3,11 +3,10 @@
 //! The reports and releases are in the leader's memory only. A release therefore never reaches a
 //! server that was down, whose replicas the operator has not been shown.
 
-use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_fs_namespace::disks::Kept;
 use synod_io::sync::lock;
 
@@ -16,7 +15,7 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(15);
 
 /// The leader's table of the servers that have unaccounted replicas.
 #[derive(Default)]
-pub(crate) struct Unaccounted(Mutex<BTreeMap<NodeId, Report>>);
+pub(crate) struct Unaccounted(Mutex<SmallMap<NodeId, Report>>);
 
 struct Report {
     kept: Kept,
@@ -40,13 +39,13 @@ impl Unaccounted {
     }
 
     /// Releases the replicas of each server that still reports what the operator was `shown`.
-    pub(crate) fn release(&self, shown: &BTreeMap<NodeId, Kept>) {
+    pub(crate) fn release(&self, shown: &SmallMap<NodeId, Kept>) {
         for (server, report) in &mut *lock(&self.0) {
             report.is_released |= shown.get(server) == Some(&report.kept);
         }
     }
 
-    pub(crate) fn list(&self) -> BTreeMap<NodeId, Kept> {
+    pub(crate) fn list(&self) -> SmallMap<NodeId, Kept> {
         let reports = lock(&self.0);
         let current = reports.iter().filter(|(_, report)| report.is_current());
         current.map(|(server, report)| (*server, report.kept)).collect()

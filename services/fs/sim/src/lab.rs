@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use synod_engine::{Narrative, NodeId, Unchecked, Violation, Without};
+use synod_engine::{Narrative, NodeId, SmallMap, Unchecked, Violation, Without};
 use synod_error::{ErrorMessage, bail};
 use synod_fs_namespace::chunks::{Chunk, Fault, Handle};
 use synod_lab::{Action, Setting, Setup, SimOf, Spec, System, Textbook, running};
@@ -126,7 +126,7 @@ struct FileSystem {
     world: Rc<World>,
     chunks: u32,
     /// The servers' disks as they were at the first step.
-    backups: BTreeMap<NodeId, Disk>,
+    backups: SmallMap<NodeId, Disk>,
 }
 
 /// A server's copy of a chunk, compared with the committed state.
@@ -226,7 +226,7 @@ impl System for FileSystem {
         world.is_narrated.set(true);
         let nodes = servers.chain([MASTER, CLIENT]).map(|node| (node, ()));
         let sim = Sim::new(plan, nodes, world.clone(), Unchecked, ());
-        Ok((Self { world, chunks: setup.number("chunks") as u32, backups: BTreeMap::new() }, sim))
+        Ok((Self { world, chunks: setup.number("chunks") as u32, backups: SmallMap::new() }, sim))
     }
 
     /// Creates the file once all servers have reported.

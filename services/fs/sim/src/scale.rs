@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::{Batch, Epoch, Index, Outcome, Payload};
-use synod_engine::{Instant, NodeId};
+use synod_engine::{Instant, NodeId, SmallMap};
 use synod_fs_namespace::chunks::{CHUNK_BYTES, Commit, Handle, Lease, RequestId, Stamp};
 use synod_fs_namespace::disks::{DiskAnswer, DiskCommand, DiskQuery, Profile, Report};
 use synod_fs_namespace::{
@@ -39,7 +39,7 @@ struct Cluster {
     now_ms: u64,
     requests: u64,
     /// The disks that run, with the time at which each has done its queued work.
-    idle_at_ms: BTreeMap<NodeId, u64>,
+    idle_at_ms: SmallMap<NodeId, u64>,
     /// The repairs in flight, by the time of their commit.
     repairs: BTreeMap<(u64, Handle), Lease>,
 }

@@ -1,12 +1,12 @@
 //! The state that the tasks outside the masters share, and their connection to the simulator.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
-use synod_engine::{Instant, NodeId, Without};
+use synod_engine::{Instant, NodeId, SmallMap, SmallSet, Without};
 use synod_fs_namespace::Roster;
 use synod_fs_namespace::chunks::Handle;
 use synod_raft::Raft;
@@ -40,9 +40,9 @@ pub(crate) struct World {
     pub(crate) is_calm: Cell<bool>,
     pub(crate) tasks: Scheduler,
     pub(crate) network: RefCell<Network>,
-    pub(crate) disks: RefCell<BTreeMap<NodeId, Disk>>,
+    pub(crate) disks: RefCell<SmallMap<NodeId, Disk>>,
     /// The chunk servers that are up.
-    pub(crate) running: RefCell<BTreeMap<NodeId, Rc<ChunkServer>>>,
+    pub(crate) running: RefCell<SmallMap<NodeId, Rc<ChunkServer>>>,
     pub(crate) roster: RefCell<Roster>,
     pub(crate) checker: RefCell<Checker>,
     /// The simulator's random stream for clients, which is moved here while tasks run.
@@ -61,7 +61,7 @@ pub(crate) struct World {
 
 /// Names chunk servers for a sentence: "servers 1, 2 and 4".
 pub(crate) fn servers(ids: &[NodeId]) -> String {
-    let ids: BTreeSet<NodeId> = ids.iter().copied().collect();
+    let ids: SmallSet<NodeId> = ids.iter().copied().collect();
     let mut numbers: Vec<String> = ids.iter().map(|id| id.0.to_string()).collect();
     match numbers.pop() {
         Some(last) if !numbers.is_empty() => format!("servers {} and {last}", numbers.join(", ")),

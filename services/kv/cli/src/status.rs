@@ -1,6 +1,5 @@
 //! `synod status`: the status of a cluster's nodes.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ use synod_client::{
 };
 use synod_cluster::discovery;
 use synod_consensus::Role;
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_http::founding;
 use synod_http::rejoin::{find_damaged, find_waiting};
 use synod_lifecycle::{AdminReply, AdminRequest, NodeHealth, Problem, Severity};
@@ -27,7 +26,7 @@ use synod_tls::{Connector, Tls};
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The health of each node that reported one.
-type Healths = BTreeMap<NodeId, NodeHealth>;
+type Healths = SmallMap<NodeId, NodeHealth>;
 
 /// The arguments of `synod status`.
 #[derive(Args, Debug)]
@@ -149,7 +148,7 @@ async fn show_damaged(nodes: &Nodes) {
     }
 }
 
-fn show_problems(problems: &BTreeMap<&str, Vec<&Problem>>) {
+fn show_problems(problems: &SmallMap<&str, Vec<&Problem>>) {
     for (service, problems) in problems {
         for problem in problems {
             let level = if problem.severity == Severity::Warning { "warning" } else { "PROBLEM" };
@@ -260,7 +259,7 @@ fn is_restarting(node: NodeId, healths: &Healths) -> bool {
 /// A table of each service's leader, members and state.
 fn services_as_table(
     services: &[Service<'_>],
-    problems: &BTreeMap<&str, Vec<&Problem>>,
+    problems: &SmallMap<&str, Vec<&Problem>>,
     healths: &Healths,
 ) -> Table {
     let is_gated = healths.values().any(|health| health.closed_gate().is_some());

@@ -1,11 +1,10 @@
 //! Counts the failures that a cluster survives as it is now.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_client::Nodes;
 use synod_consensus::Role;
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallSet};
 use synod_http::status::Status;
 use synod_net::http::{Client, Request, Timeouts};
 use synod_tls::Connector;
@@ -13,7 +12,7 @@ use synod_tls::Connector;
 const MAX_STATUS_BYTES: usize = 4 << 20;
 
 /// Pairs of nodes without a connection.
-type Gaps = BTreeSet<(NodeId, NodeId)>;
+type Gaps = SmallSet<(NodeId, NodeId)>;
 
 /// The number of further voters that may fail before a service loses its majority; `None` without one.
 pub(crate) async fn survivable_failures(nodes: &Nodes, timeout: Duration) -> Option<usize> {
@@ -28,7 +27,7 @@ pub(crate) async fn survivable_failures(nodes: &Nodes, timeout: Duration) -> Opt
     };
     let services = nodes.iter().flat_map(|node| &node.services).map(|service| &service.log);
     let logs = services.filter(|log| log.role == Role::Leader).chain([&nodes.leader()?.log]);
-    let quorums = BTreeSet::from_iter(logs.map(|log| {
+    let quorums = SmallSet::from_iter(logs.map(|log| {
         let quorum = log.members.quorum();
         let voters = quorum.incoming();
         (Vec::from_iter(voters.iter().filter(is_up)), voters.len() / 2 + 1)

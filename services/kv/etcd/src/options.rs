@@ -1,11 +1,10 @@
 //! The settings of a node's etcd API. Most come from the `etcd` command line.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_kv_core::limits::MAX_TXN_ACTIONS;
 use tokio::sync::Notify;
 
@@ -18,7 +17,7 @@ use crate::limits::{MAX_REQUEST_BYTES, MAX_STREAMS, MESSAGE_ALLOWANCE_BYTES};
 #[non_exhaustive]
 pub struct Options {
     /// The members as the node's configuration describes them.
-    pub members: BTreeMap<NodeId, MemberInfo>,
+    pub members: SmallMap<NodeId, MemberInfo>,
     /// Whether this node's entry in `members` is to be stored for the other members, whose
     /// configurations lack its client URLs.
     pub publishes_member: bool,
@@ -59,7 +58,7 @@ pub struct Options {
 impl Default for Options {
     fn default() -> Self {
         Self {
-            members: BTreeMap::new(),
+            members: SmallMap::new(),
             publishes_member: false,
             initial_peers: Vec::new(),
             admission: Admission::Any,

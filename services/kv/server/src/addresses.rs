@@ -1,16 +1,15 @@
 //! Resolves the client address of each node. The node's own announcement comes first, since it may
 //! have moved; then the membership; then the configuration.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
 use synod_consensus::Membership;
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 
 /// Resolves addresses on every use, because the membership changes.
 pub(crate) struct Addresses {
-    configured: BTreeMap<NodeId, String>,
+    configured: SmallMap<NodeId, String>,
     members: Box<dyn Fn() -> Arc<Membership> + Send + Sync>,
     advertised: Box<AdvertisedAddress>,
 }
@@ -21,7 +20,7 @@ type AdvertisedAddress = dyn Fn(NodeId) -> Option<String> + Send + Sync;
 impl Addresses {
     /// `members` returns the newest membership, and `advertised` the address that a node announces.
     pub(crate) fn new(
-        configured: BTreeMap<NodeId, String>,
+        configured: SmallMap<NodeId, String>,
         members: impl Fn() -> Arc<Membership> + Send + Sync + 'static,
         advertised: impl Fn(NodeId) -> Option<String> + Send + Sync + 'static,
     ) -> Self {

@@ -3,12 +3,11 @@
 //! A node advertises the feature level that it supports by its version of the protocol between
 //! nodes. The leader has a session with every member, so it needs no further message.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use synod_cluster::lifecycle::peer_version_of;
 use synod_consensus::{MemberRole, Refusal, Role};
-use synod_engine::{FoundingId, NodeId};
+use synod_engine::{FoundingId, NodeId, SmallMap};
 use synod_http::HttpServer;
 use synod_io::task::next_tick;
 use synod_kv_core::message::Response;
@@ -57,7 +56,7 @@ pub(crate) async fn maintain(
     http: &HttpServer,
     own: PeerVersion,
 ) {
-    let mut maintainer = Maintainer { own, restarts: BTreeMap::new(), removed: BTreeMap::new() };
+    let mut maintainer = Maintainer { own, restarts: SmallMap::new(), removed: SmallMap::new() };
     let mut changes = handle.changes();
     loop {
         let status = changes.borrow_and_update().clone();
@@ -91,9 +90,9 @@ pub(crate) async fn maintain(
 struct Maintainer {
     own: PeerVersion,
     /// When each restart, named by node and log index, was first seen.
-    restarts: BTreeMap<(NodeId, u64), Instant>,
+    restarts: SmallMap<(NodeId, u64), Instant>,
     /// When each draining node was first seen not to be a member.
-    removed: BTreeMap<NodeId, Instant>,
+    removed: SmallMap<NodeId, Instant>,
 }
 
 impl Maintainer {
@@ -140,7 +139,7 @@ impl Maintainer {
 
 /// Updates `since` to the `current` keys, and returns those that have been there for `timeout`.
 fn expired<K: Ord + Copy>(
-    since: &mut BTreeMap<K, Instant>,
+    since: &mut SmallMap<K, Instant>,
     current: impl Iterator<Item = K>,
     now: Instant,
     timeout: Duration,
@@ -155,7 +154,7 @@ mod tests {
 
     #[test]
     fn a_timer_runs_from_when_its_key_first_appears() {
-        let (mut since, start) = (BTreeMap::new(), Instant::now());
+        let (mut since, start) = (SmallMap::new(), Instant::now());
         let mut expired_after = |seconds, keys: &[u8]| {
             let now = start + Duration::from_secs(seconds);
             expired(&mut since, keys.iter().copied(), now, Duration::from_secs(10))

@@ -2,13 +2,12 @@
 //!
 //! Every port sends changes of members to the leader's client port, so the rule is enforced here.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use synod_client::{Operator, Options};
 use synod_consensus::{Change, Refusal, Role, Status};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_http::{Caller, HttpServer};
 use synod_kv_core::wire;
 use synod_lifecycle::{AdminReply, AdminRequest, Departure};
@@ -118,7 +117,7 @@ impl Inquiry {
     }
 
     /// Each service's answer to the departure of `node`; `None` if no member has one.
-    async fn departures(&self, node: NodeId) -> BTreeMap<String, Option<Departure>> {
+    async fn departures(&self, node: NodeId) -> SmallMap<String, Option<Departure>> {
         // Other members may lead a service, or host one that this node lacks.
         let nodes = self.operator.nodes(STATUS_TIMEOUT).await;
         let mut answers = self.services.departure(node, &self.caller).await;

@@ -1,6 +1,5 @@
 //! The server of one node, and the state that its connections share.
 
-use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -8,7 +7,7 @@ use std::time::{Duration, Instant};
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use synod_consensus::Contact;
-use synod_engine::{ClusterId, NodeId};
+use synod_engine::{ClusterId, NodeId, SmallMap};
 use synod_http::{
     Buffers, ConnectionSlot, ConnectionSlots, Hosted, HttpLimits, HttpServer, NodeAddresses, Page,
     Protocol, SharedProtocol, SlotLimits, accept_passed, accept_shared,
@@ -54,7 +53,7 @@ pub struct Config {
     pub contact: Contact,
     /// Fallback client addresses (`host:port`) of nodes that have none in the membership. Used to
     /// direct clients to the leader.
-    pub clients: BTreeMap<NodeId, String>,
+    pub clients: SmallMap<NodeId, String>,
     /// The server's limits.
     pub limits: Limits,
 }

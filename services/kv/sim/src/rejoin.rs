@@ -5,12 +5,11 @@
 //! removes one. At the end the operator restores the files of each node that has not given them up.
 //! The cluster must then recover, with every acknowledged write.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use synod_consensus::rejoin::{Obstacle, Rejoin, Step, confirmed_leader};
 use synod_consensus::{Change, Contact, Index, Status};
-use synod_engine::{Incarnation, NodeId, Random, Sound, Violation, Without};
+use synod_engine::{Incarnation, NodeId, Random, SmallMap, Sound, Violation, Without};
 use synod_engines::Wired;
 use synod_harness::sim::{ClientSettings, OPERATOR, finish, serve};
 use synod_kv_core::Store;
@@ -46,10 +45,10 @@ pub fn run<L: Wired<Rules = Without>>(plan: Plan, bug: Bug) -> Report {
         cluster: serve(plan, Without::default(), store, clients),
         random,
         bug,
-        incarnations: BTreeMap::new(),
-        rejoins: BTreeMap::new(),
+        incarnations: SmallMap::new(),
+        rejoins: SmallMap::new(),
         requests: Vec::new(),
-        removed: BTreeMap::new(),
+        removed: SmallMap::new(),
     };
     match run.inject_and_heal() {
         Ok(()) => finish(&mut run.cluster).report,
@@ -62,12 +61,12 @@ struct Run<L: Wired> {
     random: Random,
     bug: Bug,
     /// The incarnations of the nodes that have given up their data.
-    incarnations: BTreeMap<NodeId, Incarnation>,
-    rejoins: BTreeMap<NodeId, Rejoin>,
+    incarnations: SmallMap<NodeId, Incarnation>,
+    rejoins: SmallMap<NodeId, Rejoin>,
     /// Requests in flight, each with its time of arrival and its receiver.
     requests: Vec<(Duration, NodeId, Vec<Change>)>,
     /// The nodes that are no members, each with a commit index at which that was so.
-    removed: BTreeMap<NodeId, Index>,
+    removed: SmallMap<NodeId, Index>,
 }
 
 impl<L: Wired<Rules = Without>> Run<L> {

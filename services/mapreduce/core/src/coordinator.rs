@@ -1,12 +1,11 @@
 //! The coordinator of one job on one machine: connects the scheduler with workers that run one
 //! attempt each.
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use synod_engine::{Context, Instant, NodeId};
+use synod_engine::{Context, Instant, NodeId, SmallMap};
 
 use crate::rules::Rules;
 use crate::scheduler::Scheduler;
@@ -19,7 +18,7 @@ use crate::{
 pub(crate) struct Coordinator {
     config: Arc<Config>,
     pub(crate) scheduler: Scheduler,
-    pub(crate) members: BTreeMap<NodeId, Member>,
+    pub(crate) members: SmallMap<NodeId, Member>,
     last_check: Instant,
 }
 
@@ -38,7 +37,7 @@ impl Coordinator {
     pub(crate) fn new(config: Arc<Config>) -> Self {
         let tasks = Tasks::new(config.maps.len(), config.reduces);
         let scheduler = Scheduler::new(config.clone(), tasks);
-        Self { config, scheduler, members: BTreeMap::new(), last_check: Instant::START }
+        Self { config, scheduler, members: SmallMap::new(), last_check: Instant::START }
     }
 
     pub(crate) fn start(&mut self, context: &mut Context<'_, Node>) {

@@ -1,11 +1,10 @@
 //! Carries the reports of workers to the leader's duties, and their orders back.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap, SmallSet};
 use synod_http::Security;
 use synod_io::sync::lock;
 use synod_io::{clock, random};
@@ -29,9 +28,9 @@ const MAX_QUEUED_ORDERS: usize = 1_024;
 /// State shared by all routes.
 pub(crate) struct Front {
     pub(crate) me: NodeId,
-    addresses: BTreeMap<NodeId, String>,
+    addresses: SmallMap<NodeId, String>,
     pub(crate) group: Handle<Jobs, Oneshot<Jobs>>,
-    pub(crate) draining: watch::Sender<BTreeSet<NodeId>>,
+    pub(crate) draining: watch::Sender<SmallSet<NodeId>>,
     pub(crate) link_permits: Arc<Semaphore>,
     /// Knows the users. Set before the node serves requests.
     pub(crate) security: OnceLock<Arc<Security>>,
@@ -42,14 +41,14 @@ pub(crate) struct Front {
 /// One run of the duties, with the links that were opened during it.
 pub(crate) struct Run {
     inputs: DutiesSender<DutyInput>,
-    links: Mutex<BTreeMap<WorkerId, mpsc::Sender<Orders>>>,
+    links: Mutex<SmallMap<WorkerId, mpsc::Sender<Orders>>>,
     pub(crate) names: Names,
 }
 
 impl Front {
     pub(crate) fn new(
         me: NodeId,
-        addresses: BTreeMap<NodeId, String>,
+        addresses: SmallMap<NodeId, String>,
         group: Handle<Jobs, Oneshot<Jobs>>,
     ) -> Arc<Self> {
         let (draining, security, run) = Default::default();

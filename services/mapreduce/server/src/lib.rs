@@ -18,10 +18,9 @@ mod routes;
 mod service;
 pub mod worker;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_http::JsonService;
 use synod_mapreduce_core::cluster::{DutyInput, Jobs, Orders, WorkerId};
 use synod_runtime::{DutiesHandle, Handle, Oneshot};
@@ -42,7 +41,7 @@ type Duties = DutiesHandle<DutyInput, (WorkerId, Orders)>;
 /// `addresses` has the configured HTTP addresses of the nodes.
 fn start(
     me: NodeId,
-    addresses: BTreeMap<NodeId, String>,
+    addresses: SmallMap<NodeId, String>,
     group: Handle<Jobs, Oneshot<Jobs>>,
     duties: Duties,
     worker_dir: PathBuf,

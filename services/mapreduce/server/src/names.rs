@@ -3,10 +3,10 @@
 //! A restarted worker gets its name as soon as the link of its predecessor has ended or fallen silent.
 //! If that link goes on bringing reports, the newcomer is a duplicate, and is refused.
 
-use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use synod_engine::SmallMap;
 use synod_io::sync::lock;
 use synod_lifecycle::Problem;
 use synod_mapreduce_core::cluster::{HEARTBEAT_MS, WorkerId, WorkerInfo};
@@ -25,8 +25,8 @@ pub(crate) type Hold = watch::Sender<()>;
 
 #[derive(Default)]
 pub(crate) struct Names {
-    holders: Mutex<BTreeMap<String, (WorkerId, watch::Receiver<()>)>>,
-    refused_at: Mutex<BTreeMap<String, Instant>>,
+    holders: Mutex<SmallMap<String, (WorkerId, watch::Receiver<()>)>>,
+    refused_at: Mutex<SmallMap<String, Instant>>,
 }
 
 impl Names {

@@ -1,11 +1,11 @@
 //! A simulated node, which runs the tasks that its engine starts.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use synod_engine::{Input, NodeId, TaskId, Token};
+use synod_engine::{Input, NodeId, SmallSet, TaskId, Token};
 use synod_mapreduce_core::{
     Attempt, Counters, Event, Failure, Node, Output, Phase, Request, Storage, Work,
 };
@@ -43,9 +43,9 @@ pub(crate) struct Job {
 #[derive(Default)]
 pub(crate) struct Script {
     /// The workers whose new attempts are slow.
-    pub(crate) slow: BTreeSet<NodeId>,
+    pub(crate) slow: SmallSet<NodeId>,
     /// The workers whose next attempt to end fails.
-    pub(crate) failing: BTreeSet<NodeId>,
+    pub(crate) failing: SmallSet<NodeId>,
 }
 
 impl Script {

@@ -1,12 +1,11 @@
 //! The status that each host sends to all others, and the latest status of each.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use synod_election::failover::hosted::{Assignment, Loss, Role};
-use synod_engine::{Instant, NodeId};
+use synod_engine::{Instant, NodeId, SmallMap};
 
 use crate::{Addresses, Import, Map, MoveId, Picture, Report, ShardId};
 
@@ -29,9 +28,9 @@ pub struct HostStatus {
     /// The version of the newest map that all copies on the host obey.
     pub version: u64,
     /// The copies on the host.
-    pub copies: BTreeMap<ShardId, CopyStatus>,
+    pub copies: SmallMap<ShardId, CopyStatus>,
     /// The moves whose slots the host receives.
-    pub imports: BTreeMap<MoveId, Import>,
+    pub imports: SmallMap<MoveId, Import>,
 }
 
 /// The state of one copy of a shard.
@@ -103,7 +102,7 @@ impl HostStatus {
 
 /// The latest status of each host that is up.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Survey(BTreeMap<NodeId, (Instant, HostStatus)>);
+pub struct Survey(SmallMap<NodeId, (Instant, HostStatus)>);
 
 impl Survey {
     /// Records the status that has just arrived from `node`.

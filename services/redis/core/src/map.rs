@@ -1,6 +1,6 @@
 //! The map: the cache's state in the replicated log.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_consensus::{Index, RestoreError, StateMachine};
 use synod_election::failover::hosted::{Layout, Placement};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 
 /// The number of slots, as in Redis Cluster.
 pub const SLOTS: u16 = 16384;
@@ -37,12 +37,12 @@ pub struct Map {
     /// Whether the cache runs in safe mode. It never changes during the life of a shard.
     pub safe: bool,
     /// The hosts, which vote in elections.
-    pub hosts: BTreeMap<NodeId, Addresses>,
+    pub hosts: SmallMap<NodeId, Addresses>,
     /// The incarnation of each host's data directory. A node on a new directory has lost its
     /// votes, so it leaves the hosts before it joins them again.
-    pub incarnations: BTreeMap<NodeId, u64>,
+    pub incarnations: SmallMap<NodeId, u64>,
     /// The shards. A new shard has no slots until a move gives it some.
-    pub shards: BTreeMap<ShardId, Shard>,
+    pub shards: SmallMap<ShardId, Shard>,
     /// All slots in ascending order. Neighbouring ranges belong to different shards.
     pub ranges: Vec<SlotRange>,
     /// The moves in progress. A shard takes part in at most one.

@@ -14,7 +14,6 @@ mod signal;
 #[cfg(test)]
 mod tests;
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::convert::Infallible;
 use core::fmt;
@@ -24,7 +23,8 @@ use serde::de::DeserializeOwned;
 use synod_election::failover::Rules as VoteRules;
 use synod_election::failover::hosted::{self, Assignments, Config, Heartbeat, Memory, Rules};
 use synod_engine::{
-    Context, Corrupt, Effect, Engine, Input, Instant, LinkState, NodeId, Sound, To, Token, When,
+    Context, Corrupt, Effect, Engine, Input, Instant, LinkState, NodeId, SmallMap, Sound, To,
+    Token, When,
 };
 
 use crate::HostStatus;
@@ -38,9 +38,9 @@ pub struct Messenger<R = Sound> {
     election: hosted::Host<R>,
     /// Whether the election has had an input since its last flush, which reviews every shard.
     needs_flush: bool,
-    encoders: BTreeMap<Topic, Encoder>,
+    encoders: SmallMap<Topic, Encoder>,
     /// The last base of each connected peer.
-    bases: BTreeMap<(NodeId, Topic), Base>,
+    bases: SmallMap<(NodeId, Topic), Base>,
 }
 
 /// A request to a [`Messenger`].
@@ -81,8 +81,8 @@ impl<R: Rules + VoteRules> Engine for Messenger<R> {
         Self {
             election: hosted::Host::new(config),
             needs_flush: false,
-            encoders: BTreeMap::new(),
-            bases: BTreeMap::new(),
+            encoders: SmallMap::new(),
+            bases: SmallMap::new(),
         }
     }
 
@@ -193,7 +193,7 @@ impl<R: Rules + VoteRules> Messenger<R> {
         let now = context.now();
         self.election.step(&mut Context::new(now, context.random(), &mut effects), input);
 
-        let mut heartbeats: BTreeMap<NodeId, Vec<hosted::Status>> = BTreeMap::new();
+        let mut heartbeats: SmallMap<NodeId, Vec<hosted::Status>> = SmallMap::new();
         for effect in effects {
             match effect {
                 Effect::Persist(memory) => context.persist(memory),

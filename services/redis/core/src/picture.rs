@@ -1,12 +1,11 @@
 //! The exchange between the control plane and the data threads of one host.
 
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 use synod_election::failover::hosted::{self, Assignment};
-use synod_engine::{Instant, NodeId};
+use synod_engine::{Instant, NodeId, SmallMap};
 
 use crate::{Addresses, Map, MoveId, ShardId};
 
@@ -18,7 +17,7 @@ pub struct Picture {
     /// Empty until the host has caught up with the log after its start.
     pub map: Arc<Map>,
     /// The primary of each shard, and this host's role in it.
-    pub assignments: BTreeMap<ShardId, Assignment>,
+    pub assignments: SmallMap<ShardId, Assignment>,
 }
 
 /// The state of the data on one host.
@@ -29,7 +28,7 @@ pub struct Report {
     /// The copies on this host.
     pub copies: Vec<CopyReport>,
     /// The moves whose slots this host receives as the target's primary, once their keys are copied.
-    pub imports: BTreeMap<MoveId, Import>,
+    pub imports: SmallMap<MoveId, Import>,
 }
 
 /// The state of one copy of a shard.
@@ -57,7 +56,7 @@ pub enum Import {
 impl Picture {
     /// The picture of a host that knows nothing yet.
     pub fn new(me: NodeId) -> Self {
-        Self { me, map: Arc::default(), assignments: BTreeMap::new() }
+        Self { me, map: Arc::default(), assignments: SmallMap::new() }
     }
 
     /// The host of the primary of `shard`. `None` during an election.

@@ -9,10 +9,9 @@ mod moves;
 #[cfg(test)]
 mod tests;
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
-use synod_engine::{Instant, NodeId};
+use synod_engine::{Instant, NodeId, SmallMap, SmallSet};
 
 use crate::{HostStatus, Map, MoveId, Survey};
 
@@ -40,11 +39,11 @@ impl Default for PlannerConfig {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Members {
     /// The voters that should hold data.
-    pub holders: BTreeSet<NodeId>,
+    pub holders: SmallSet<NodeId>,
     /// The other voters.
-    pub draining: BTreeSet<NodeId>,
+    pub draining: SmallSet<NodeId>,
     /// The voters that announced a planned restart.
-    pub restarting: BTreeSet<NodeId>,
+    pub restarting: SmallSet<NodeId>,
 }
 
 impl Members {
@@ -59,9 +58,9 @@ pub struct Planner {
     pub(crate) config: PlannerConfig,
     started: Instant,
     survey: Survey,
-    last_status_at: BTreeMap<NodeId, Instant>,
+    last_status_at: SmallMap<NodeId, Instant>,
     /// The time at which this planner first saw each move sealed.
-    sealed_at: BTreeMap<MoveId, Instant>,
+    sealed_at: SmallMap<MoveId, Instant>,
     /// The earliest time for a new move.
     next_move_at: Instant,
 }

@@ -3,12 +3,11 @@
 //! Each other host has a queue, so messages from one host keep their order. As in Redis Cluster,
 //! the subscribers of a host that cannot be reached miss them.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_io::sync::lock;
 use synod_redis_client::{Receiver, encode, reply};
 use synod_redis_durable::Channel;
@@ -34,7 +33,7 @@ struct Item {
 }
 
 #[derive(Default)]
-pub(crate) struct Bus(Mutex<BTreeMap<NodeId, mpsc::Sender<Item>>>);
+pub(crate) struct Bus(Mutex<SmallMap<NodeId, mpsc::Sender<Item>>>);
 
 fn kind_of(command: &Command) -> &'static [u8] {
     if command.id == Id::Spublish { b"shard" } else { b"plain" }

@@ -1,7 +1,6 @@
 //! The data plane of one node: its copies of shards, and the state that its connections share.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::ops::Deref;
 use std::path::PathBuf;
@@ -10,6 +9,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use std::{io, mem};
 
+use synod_engine::SmallMap;
 use synod_io::sync::lock;
 use synod_redis_core::{Picture, Report, ShardId};
 use synod_redis_keyspace::{Config, EventClasses, Keyspace, Now, Policy};
@@ -88,7 +88,7 @@ pub(crate) struct Host {
     pub replica_timeout_ms: u64,
     pub script_timeout_ms: u64,
     /// The copies from before the last stop that no shard has claimed yet.
-    pub saved: Mutex<BTreeMap<ShardId, Saved>>,
+    pub saved: Mutex<SmallMap<ShardId, Saved>>,
     splits_transactions: Option<bool>,
     durable_address: Option<String>,
     storage: Option<(PathBuf, [u64; 2])>,

@@ -28,10 +28,9 @@ mod pool;
 mod split;
 mod transaction;
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_error::{ErrorMessage, message};
 use synod_io::sync::lock;
 use synod_redis_keyspace::Reply;
@@ -123,9 +122,9 @@ pub(crate) struct Proxy {
     window: usize,
     memory: Memory,
     /// The links that this client has taken from the pool.
-    links: BTreeMap<NodeId, Link>,
+    links: SmallMap<NodeId, Link>,
     /// The hosts that have taken writes, each with the [epochs](gather::epochs) at the first. `WAIT` asks them.
-    written: BTreeMap<NodeId, u64>,
+    written: SmallMap<NodeId, u64>,
     watch: Option<Watch>,
 }
 
@@ -137,8 +136,8 @@ impl Proxy {
             lane_slot: None,
             window: FIRST_WINDOW,
             memory: Memory::new(host),
-            links: BTreeMap::new(),
-            written: BTreeMap::new(),
+            links: SmallMap::new(),
+            written: SmallMap::new(),
             watch: None,
         }
     }
@@ -233,7 +232,7 @@ impl Proxy {
     /// Returns the links to the pool, except one that holds the client's watch.
     fn give_back_links(&mut self) {
         let watched = self.watch.and_then(Watch::host);
-        for (node, link) in self.links.extract_if(.., |node, _| Some(*node) != watched) {
+        for (node, link) in self.links.extract_if(|node, _| Some(*node) != watched) {
             link.give_back(&self.host, node);
         }
     }

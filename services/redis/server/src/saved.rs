@@ -4,13 +4,13 @@
 //! A [`Header`] starts each copy, effects follow, and an empty frame ends it. The file is deleted
 //! or renamed before the host serves, so a crash never brings back older keys.
 
-use std::collections::BTreeMap;
 use std::error::Error;
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use synod_engine::SmallMap;
 use synod_io::fault::FaultKind;
 use synod_io::file::{Replacement, sync_dir};
 use synod_redis_core::replication::Position;
@@ -114,10 +114,10 @@ pub(crate) fn load(
     dir: &Path,
     identity: [u64; 2],
     new_keyspace: impl Fn() -> Keyspace,
-) -> io::Result<BTreeMap<ShardId, Saved>> {
+) -> io::Result<SmallMap<ShardId, Saved>> {
     let path = dir.join(FILE);
     fs::remove_file(path.with_extension("new")).ok();
-    let mut copies = BTreeMap::new();
+    let mut copies = SmallMap::new();
     let mut read = || {
         let mut file = BufReader::new(File::open(&path)?);
         while let header @ [_, ..] = &read_frame(&mut file)?[..] {

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use synod_election::failover::hosted::{Assignment, Loss};
-use synod_engine::{Effect, Invariants, NodeId, Sometimes, Stepped, To, Violation, ensure};
+use synod_engine::{
+    Effect, Invariants, NodeId, SmallMap, Sometimes, Stepped, To, Violation, ensure,
+};
 use synod_redis_core::{ShardId, Signal};
 
 use crate::machine::Machine;
@@ -18,7 +20,7 @@ pub(crate) struct Checker {
     /// The host that was promoted, by shard and epoch.
     primaries: BTreeMap<(u32, u64), NodeId>,
     /// The highest epoch in which each shard has run a command.
-    serving: BTreeMap<ShardId, u64>,
+    serving: SmallMap<ShardId, u64>,
     /// The complete copies that hold writes.
     copies: BTreeSet<(NodeId, ShardId)>,
     /// Whether some primary has announced that data was lost. The clients read it.

@@ -1,13 +1,12 @@
 //! One copy of a shard: its role, its commands, and the replies that wait for its replicas.
 
-use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
 
 use synod_consensus::Epoch;
 use synod_election::failover::Progress;
 use synod_election::failover::hosted::{self, Assignment, CopyReport};
-use synod_engine::{Instant, NodeId, Without};
+use synod_engine::{Instant, NodeId, SmallMap, Without};
 use synod_redis_core::replication::{History, Position, Primary, Replica, Settings};
 use synod_redis_core::{Map, Phase, Picture, ShardId};
 use synod_sim::Caller;
@@ -58,7 +57,7 @@ pub(crate) struct ShardCopy {
     swept_version: u64,
     /// The replies that may leave once their offset is released.
     held: Vec<(u64, Caller, Answer)>,
-    pub(crate) feeds: BTreeMap<NodeId, Feed>,
+    pub(crate) feeds: SmallMap<NodeId, Feed>,
     pub(crate) upstream: Option<Upstream>,
     pub(crate) export: Option<Export>,
     pub(crate) import: Option<Import>,
@@ -86,7 +85,7 @@ impl ShardCopy {
             map: Arc::default(),
             swept_version: 0,
             held: Vec::new(),
-            feeds: BTreeMap::new(),
+            feeds: SmallMap::new(),
             upstream: None,
             export: None,
             import: None,

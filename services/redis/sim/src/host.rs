@@ -1,10 +1,9 @@
 //! A simulated host: its election, its picture of the cache, and its copies.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use synod_election::failover::hosted::{self, Assignments, Role};
-use synod_engine::{Engine, Input, LinkState, NodeId, Token, Without};
+use synod_engine::{Engine, Input, LinkState, NodeId, SmallMap, Token, Without};
 use synod_redis_core::{
     CopyReport, HostStatus, Map, Messenger, MessengerEvent, MessengerRequest, Picture, Report,
     ShardId,
@@ -23,7 +22,7 @@ pub(crate) struct Host {
     config: Config,
     pub(crate) election: Election,
     pub(crate) picture: Picture,
-    pub(crate) copies: BTreeMap<ShardId, ShardCopy>,
+    pub(crate) copies: SmallMap<ShardId, ShardCopy>,
     /// The number of the last event of the election that the copies obey.
     obeyed: u64,
 }
@@ -36,7 +35,7 @@ impl Host {
             config,
             election: Election::new(election),
             picture: Picture::new(node),
-            copies: BTreeMap::new(),
+            copies: SmallMap::new(),
             obeyed: 0,
         }
     }

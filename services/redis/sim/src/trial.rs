@@ -3,10 +3,9 @@
 //! In most mixes only the script crashes hosts, and only if each shard keeps an up-to-date copy.
 //! Safe mode must then lose nothing. In a mix with random crashes it must announce each loss.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_engine::{NodeId, Without};
+use synod_engine::{NodeId, SmallMap, Without};
 use synod_redis_core::PlannerConfig;
 use synod_sim::{Chance, Mix, Odds, Often, Plan, Rng, Run, Span, Transport, Verdict};
 
@@ -81,7 +80,7 @@ pub fn run(plan: Plan, rules: Without) -> Run {
         has_faults,
         has_random_crashes,
         spare: Some(NodeId(setup.hosts + 1)),
-        restart_at: BTreeMap::new(),
+        restart_at: SmallMap::new(),
         heal_at: None,
     };
     let result = Verdict::guard(|| script.run(length));
@@ -102,7 +101,7 @@ struct Script {
     has_faults: bool,
     has_random_crashes: bool,
     spare: Option<NodeId>,
-    restart_at: BTreeMap<NodeId, Duration>,
+    restart_at: SmallMap<NodeId, Duration>,
     heal_at: Option<Duration>,
 }
 

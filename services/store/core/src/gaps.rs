@@ -5,11 +5,10 @@
 //! compare their gaps, and keep the round from ending while too many of them overlap. A whole round
 //! brings a write to all its owners, so an older one survives unless they have all lost it.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_gossip::tree::Span;
 
 use crate::{Address, DiskIncarnation, Job, Layout, Level, Ring};
@@ -90,7 +89,7 @@ impl Gaps {
 pub(crate) fn may_hide_a_write(
     layout: &Layout,
     node: NodeId,
-    reported: &BTreeMap<NodeId, Vec<Gap>>,
+    reported: &SmallMap<NodeId, Vec<Gap>>,
 ) -> bool {
     layout.shares().any(|((keyspace, span), owners)| {
         let former = layout.former_owners(keyspace, span);

@@ -3,12 +3,11 @@
 //! Each node has many points on a circle. A partition belongs to the first N distinct nodes after
 //! its start. When a node joins or leaves, only its own share of the data moves.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::{BitAnd, BitOr, BitOrAssign, Sub};
 
 use bytes::Bytes;
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap, SmallSet};
 use synod_gossip::tree::Span;
 
 use crate::{Address, Conflicts, DiskIncarnation, Level, MAX_N, Ring};
@@ -44,7 +43,7 @@ impl Layout {
     /// Computes the owners of every partition of `ring`.
     #[must_use]
     pub fn of(ring: Ring) -> Self {
-        let ids: BTreeSet<_> = ring.nodes.keys().chain(ring.next.keys()).copied().collect();
+        let ids: SmallSet<_> = ring.nodes.keys().chain(ring.next.keys()).copied().collect();
         let mut layout = Self { ring, ids: ids.into_iter().collect(), ..Self::default() };
         let Ring { nodes, lost, next, .. } = &layout.ring;
         let old = layout.set(nodes.keys().copied()) - layout.set(lost.iter().copied());
@@ -53,7 +52,7 @@ impl Layout {
         layout
     }
 
-    fn walk(&self, nodes: &BTreeMap<NodeId, DiskIncarnation>) -> Vec<[Nodes; MAX_N as usize]> {
+    fn walk(&self, nodes: &SmallMap<NodeId, DiskIncarnation>) -> Vec<[Nodes; MAX_N as usize]> {
         let mut circle = Vec::new();
         for node in nodes.keys() {
             let point = |number: u32| synod_codec::hash_chained(node.0, &number.to_le_bytes());
@@ -84,7 +83,7 @@ impl Layout {
 
     /// The keyspaces in which a quorum write may be on `node` and on no other node that is `up`.
     #[must_use]
-    pub fn keyspaces_that_need(&self, node: NodeId, up: &BTreeSet<NodeId>) -> Vec<&str> {
+    pub fn keyspaces_that_need(&self, node: NodeId, up: &SmallSet<NodeId>) -> Vec<&str> {
         let (node, up) = (self.one(node), self.set(up.iter().copied()));
         self.keyspaces_where(|keyspace, owners| {
             let [copies, _] = self.copies(keyspace);
@@ -95,7 +94,7 @@ impl Layout {
 
     /// The keyspaces in which some key has no quorum among `nodes`.
     #[must_use]
-    pub fn keyspaces_without_quorum(&self, nodes: &BTreeSet<NodeId>) -> Vec<&str> {
+    pub fn keyspaces_without_quorum(&self, nodes: &SmallSet<NodeId>) -> Vec<&str> {
         let nodes = self.set(nodes.iter().copied());
         self.keyspaces_where(|keyspace, owners| {
             self.shortfall(keyspace, Level::Quorum, owners, nodes).is_some()

@@ -2,7 +2,6 @@
 //! nodes agree on each epoch. Reads and writes never wait for that log: every node keeps its ring
 //! on disk and sends it to its peers.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -11,7 +10,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_consensus::{Index, RestoreError, StateMachine};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap, SmallSet};
 use synod_error::{ErrorMessage, bail, message};
 
 use crate::MAX_N;
@@ -42,12 +41,12 @@ pub struct Ring {
     /// Base-2 logarithm of the number of partitions. Never changes.
     pub partition_bits: u8,
     /// The nodes that hold the data.
-    pub nodes: BTreeMap<NodeId, DiskIncarnation>,
+    pub nodes: SmallMap<NodeId, DiskIncarnation>,
     /// The subset of `nodes` whose data is gone. They count in no quorum, and no round waits for
     /// them.
-    pub lost: BTreeSet<NodeId>,
+    pub lost: SmallSet<NodeId>,
     /// The nodes that will hold the data after this round.
-    pub next: BTreeMap<NodeId, DiskIncarnation>,
+    pub next: SmallMap<NodeId, DiskIncarnation>,
     /// The keyspaces, which rows reference by index. A dropped keyspace keeps its slot until that
     /// is reused; the ring that clients get omits it.
     pub keyspaces: Vec<Keyspace>,
@@ -81,9 +80,9 @@ pub enum Conflicts {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Members {
     /// The members that should hold data.
-    pub holders: BTreeSet<NodeId>,
+    pub holders: SmallSet<NodeId>,
     /// The members that should hold no data, but can still hand over theirs.
-    pub others: BTreeSet<NodeId>,
+    pub others: SmallSet<NodeId>,
 }
 
 /// An entry of the log.

@@ -5,11 +5,10 @@ mod problems;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use synod_consensus::Role;
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap, SmallSet};
 use synod_http::backup::external::ExternalData;
 use synod_http::{Lifecycle, Page};
 use synod_lifecycle::{ClusterState, Departure, DiskUsage, Health};
@@ -32,9 +31,9 @@ pub(crate) struct StoreLifecycle {
 #[derive(Clone, Default, Debug)]
 pub(crate) struct History {
     epoch: Option<(u64, Instant)>,
-    troubled_since: BTreeMap<NodeId, Instant>,
+    troubled_since: SmallMap<NodeId, Instant>,
     /// The number of keys that each node first reported under the current ring.
-    first_keys: BTreeMap<NodeId, u64>,
+    first_keys: SmallMap<NodeId, u64>,
 }
 
 impl History {
@@ -70,7 +69,7 @@ impl History {
 }
 
 /// The nodes that can be read from, and have the rows that the ring expects of them.
-pub(crate) fn readable(view: &View) -> BTreeSet<NodeId> {
+pub(crate) fn readable(view: &View) -> SmallSet<NodeId> {
     let has_rows = |node: &&NodeView| {
         node.holdings
             .is_some_and(|holdings| view.ring.incarnation(node.node) == Some(holdings.life))

@@ -1,11 +1,11 @@
 //! Connects the engine to the log of rings. On each change, passes committed rings
 //! to the engine, and the engine's proposals to the leader's [`RingProposer`](synod_store_core::RingProposer).
 
-use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
 use synod_consensus::{MemberRole, Role, Status};
+use synod_engine::SmallSet;
 use synod_lifecycle::ClusterState;
 use synod_runtime::DutiesHandle;
 use synod_store_core::{Members, Ring};
@@ -63,7 +63,7 @@ pub(crate) fn members(log: &Status, cluster: &ClusterState) -> Option<Members> {
     }
     // The survivor of `synod recover` may have been draining.
     let is_alone = with_role(MemberRole::Voter).count() == 1;
-    let (holders, mut others): (BTreeSet<_>, _) =
+    let (holders, mut others): (SmallSet<_>, _) =
         with_role(MemberRole::Voter).partition(|node| is_alone || !cluster.draining.contains(node));
     others.extend(with_role(MemberRole::Learner));
     Some(Members { holders, others })

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use synod_engine::{Input, NodeId, TaskId, Token};
+use synod_engine::{Input, NodeId, SmallMap, TaskId, Token};
 use synod_sim::{App, AppContext, Caller, ClientId};
 use synod_store_core::{
     Backlog, Batch, Command, Config, Disk, DiskIncarnation, Done, Error, Event, Fault, Members,
@@ -21,17 +21,17 @@ pub(crate) const ALWAYS_PPM: u32 = 1_000_000;
 /// The state that survives crashes, and the settings that a scenario may change at any time.
 pub(crate) struct World {
     pub(crate) config: Config,
-    pub(crate) disks: BTreeMap<NodeId, Memory>,
+    pub(crate) disks: SmallMap<NodeId, Memory>,
     /// The log's last ring.
     pub(crate) ring: Ring,
     /// `None` while the log has no majority.
     pub(crate) members: Option<Members>,
-    pub(crate) clocks_ahead: BTreeMap<NodeId, Duration>,
+    pub(crate) clocks_ahead: SmallMap<NodeId, Duration>,
     /// The longest that a batch waits for its disk, and then for the sync. With zero, a batch
     /// changes the disk in the step that starts it.
     pub(crate) sync: Duration,
     /// The nodes whose syncs take exactly this long, unless nothing has changed.
-    pub(crate) exact_syncs: BTreeMap<NodeId, Duration>,
+    pub(crate) exact_syncs: SmallMap<NodeId, Duration>,
     /// Probability that a sync fails, in parts per million.
     pub(crate) failing_ppm: u32,
     /// Probability that a batch releases rows before its sync, in parts per million. A server does so

@@ -11,9 +11,9 @@
 
 /// Lets readers use a part as the map in its `$field`. There is no `DerefMut`.
 macro_rules! read_as_map {
-    ($Part:ty, $field:tt: $Key:ty => $Value:ty) => {
+    ($Part:ty, $field:tt: $Map:ty) => {
         impl core::ops::Deref for $Part {
-            type Target = BTreeMap<$Key, $Value>;
+            type Target = $Map;
 
             fn deref(&self) -> &Self::Target {
                 &self.$field
@@ -21,8 +21,8 @@ macro_rules! read_as_map {
         }
 
         impl<'a> IntoIterator for &'a $Part {
-            type Item = (&'a $Key, &'a $Value);
-            type IntoIter = alloc::collections::btree_map::Iter<'a, $Key, $Value>;
+            type Item = <&'a $Map as IntoIterator>::Item;
+            type IntoIter = <&'a $Map as IntoIterator>::IntoIter;
 
             fn into_iter(self) -> Self::IntoIter {
                 self.$field.iter()
@@ -38,7 +38,7 @@ mod offers;
 mod rests;
 mod tasks;
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -51,6 +51,8 @@ pub(crate) use inverse_offers::Downtimes;
 pub use inverse_offers::InverseOffers;
 pub use offers::{Offer, Offers};
 pub use tasks::AgentTasks;
+
+use synod_engine::SmallSet;
 
 use crate::penalties::Penalties;
 use crate::{
@@ -228,7 +230,7 @@ impl Cluster {
 
     /// All roles that have a framework, a weight, a quota or resources.
     #[must_use]
-    pub fn roles(&self) -> BTreeSet<&Role> {
+    pub fn roles(&self) -> SmallSet<&Role> {
         let Registry { frameworks, weights, quotas, .. } = &*self.registry;
         let named = frameworks.values().flat_map(|info| &info.roles).chain(weights.keys());
         named.chain(quotas.keys()).chain(self.held.keys().map(|(role, _)| role)).collect()

@@ -2,11 +2,10 @@
 //!
 //! An agent names its node in two attributes. An agent without them runs on a machine that is no node.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::ToString;
 
-use synod_engine::{Incarnation, NodeId};
+use synod_engine::{Incarnation, NodeId, SmallMap, SmallSet};
 use synod_lifecycle::FeatureLevel;
 
 use crate::{AgentId, AgentInfo, Cluster, Text};
@@ -28,11 +27,11 @@ pub fn node_attributes(node: NodeId, incarnation: Incarnation) -> [(Text, Text);
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Nodes {
     /// All members, each with its incarnation if the membership records one. Empty while they are unknown.
-    pub members: BTreeMap<NodeId, Option<Incarnation>>,
+    pub members: SmallMap<NodeId, Option<Incarnation>>,
     /// Nodes whose tasks move elsewhere.
-    pub draining: BTreeSet<NodeId>,
+    pub draining: SmallSet<NodeId>,
     /// Nodes in a planned restart. Their agents do not time out.
-    pub restarting: BTreeSet<NodeId>,
+    pub restarting: SmallSet<NodeId>,
     /// The cluster's feature level. The master records no change of a higher one.
     pub level: FeatureLevel,
 }
@@ -83,7 +82,7 @@ impl Cluster {
         self.runs_on(agent, &self.nodes.restarting)
     }
 
-    fn runs_on(&self, agent: &AgentId, nodes: &BTreeSet<NodeId>) -> bool {
+    fn runs_on(&self, agent: &AgentId, nodes: &SmallSet<NodeId>) -> bool {
         let node = || self.registry.agents.get(agent)?.info.node();
         !nodes.is_empty() && node().is_some_and(|node| nodes.contains(&node))
     }

@@ -6,6 +6,8 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 
+use synod_engine::SmallMap;
+
 use crate::{AgentId, Amount, App, AppName, AppSpec, Cluster, Resources, Slot, Standing, Text};
 
 /// Time after its last failure for which a machine is avoided, in addition to the app's deadline.
@@ -26,7 +28,7 @@ pub(crate) struct Penalty {
 
 /// The penalties of each app, by host name.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Penalties(BTreeMap<AppName, Arc<BTreeMap<Text, Penalty>>>);
+pub(crate) struct Penalties(SmallMap<AppName, Arc<BTreeMap<Text, Penalty>>>);
 
 impl Penalties {
     pub(crate) fn of(&self, app: &AppName) -> Option<&BTreeMap<Text, Penalty>> {

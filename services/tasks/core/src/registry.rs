@@ -12,6 +12,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
+use synod_engine::SmallMap;
 
 use crate::app::Phase;
 use crate::deployment::Deployment;
@@ -91,18 +92,18 @@ pub struct Admission {
 pub struct Registry {
     /// A random cluster id from the first master, by which agents detect a different cluster.
     pub cluster: Option<u64>,
-    pub frameworks: BTreeMap<FrameworkId, Arc<FrameworkInfo>>,
+    pub frameworks: SmallMap<FrameworkId, Arc<FrameworkInfo>>,
     /// The removal time of each framework that has no scheduler.
-    pub deadlines_ms: BTreeMap<FrameworkId, u64>,
+    pub deadlines_ms: SmallMap<FrameworkId, u64>,
     /// The most recently removed frameworks.
     pub removed: VecDeque<FrameworkId>,
     /// All agents, with the latest that are gone.
     pub agents: BTreeMap<AgentId, Arc<Admission>>,
     /// Role weights in thousandths. An unlisted role has weight 1.
-    pub weights: BTreeMap<Role, u64>,
+    pub weights: SmallMap<Role, u64>,
     /// The most that a role may hold of each scalar, in thousandths.
-    pub quotas: BTreeMap<Role, Vec<(Text, u64)>>,
-    pub apps: BTreeMap<AppName, Arc<App>>,
+    pub quotas: SmallMap<Role, Vec<(Text, u64)>>,
+    pub apps: SmallMap<AppName, Arc<App>>,
     /// Number of tasks launched for apps, used to number the next one.
     pub launches: u64,
     /// Whether `Change::Extend` was applied.
@@ -113,7 +114,7 @@ pub struct Registry {
     pub(crate) has_extras: bool,
     /// The volumes of deleted apps, to which a new app of the same name returns.
     #[serde(skip)]
-    pub(crate) left_volumes: BTreeMap<AppName, Arc<Extras>>,
+    pub(crate) left_volumes: SmallMap<AppName, Arc<Extras>>,
     /// Deactivated and draining agents, and the maintenance schedule.
     #[serde(skip)]
     pub maintenance: Arc<Maintenance>,

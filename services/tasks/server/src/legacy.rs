@@ -8,6 +8,7 @@ use axum::Router;
 use axum::http::Uri;
 use axum::routing::{get, post};
 use serde_json::{Value, json};
+use synod_engine::SmallMap;
 use synod_tasks_client::api::to_json;
 use synod_tasks_client::write::{self, sparse, units};
 use synod_tasks_core::{
@@ -204,7 +205,7 @@ async fn frameworks(master: AtMaster, uri: Uri) -> Answer {
 }
 
 fn write_frameworks(cluster: &Cluster, is_selected: impl Fn(&str) -> bool) -> Value {
-    let mut used = BTreeMap::<&FrameworkId, Resources>::new();
+    let mut used = SmallMap::<&FrameworkId, Resources>::new();
     for (_, framework, resources) in cluster.agents.values().flat_map(|agent| agent.uses()) {
         used.entry(framework).or_default().add(resources);
     }

@@ -44,7 +44,6 @@ mod state;
 mod updates;
 mod watch;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -53,7 +52,7 @@ use axum::middleware::from_fn;
 use axum::routing::{get, post};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_http::{JsonService, Needs, follow_redirect};
 use synod_runtime::{Handle, Oneshot};
 use synod_tasks_agent::Config;
@@ -76,7 +75,7 @@ const VERSION: &str = "1.11.0";
 /// [`connect_duties`](synod_runtime::AnySeed::connect_duties) on the seed of `group`.
 fn start(
     me: NodeId,
-    addresses: BTreeMap<NodeId, String>,
+    addresses: SmallMap<NodeId, String>,
     group: Handle<Replicated, Oneshot<Replicated>>,
     master: MasterHandle,
     dir: PathBuf,

@@ -1,13 +1,13 @@
 //! Evaluates the schedules of periodic apps, and notifies the master when a run is due. The master decides
 //! whether it starts.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use croner::Cron;
 use croner::parser::{CronParser, FixedTimeRule, Year};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
+use synod_engine::SmallMap;
 use synod_error::{ErrorMessage, bail, message};
 use synod_io::clock;
 use synod_lifecycle::Problem;
@@ -103,7 +103,7 @@ pub(crate) fn timeouts(cluster: &Cluster) -> Problem {
 
 /// The next time of each periodic app, which is computed again only when the app has changed.
 #[derive(Default)]
-pub(crate) struct Calendar(BTreeMap<AppName, (Arc<App>, Option<u64>)>);
+pub(crate) struct Calendar(SmallMap<AppName, (Arc<App>, Option<u64>)>);
 
 impl Calendar {
     pub(crate) fn follow(&mut self, registry: &Registry) {

@@ -1,11 +1,11 @@
 //! Carries inputs to the master, and its outputs to their links.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_http::Security;
 use synod_io::sync::lock;
 use synod_io::{clock, random};
@@ -44,7 +44,7 @@ pub(crate) type MasterHandle = DutiesHandle<DutyInput, (Link, Output)>;
 /// State shared by all routes.
 pub(crate) struct Front {
     pub(crate) me: NodeId,
-    addresses: BTreeMap<NodeId, String>,
+    addresses: SmallMap<NodeId, String>,
     pub(crate) group: Handle<Replicated, Oneshot<Replicated>>,
     pub(crate) cluster: watch::Sender<ClusterState>,
     /// The HTTP addresses of the members, for agents.
@@ -89,7 +89,7 @@ impl Front {
     /// Returns the shared state, and the queue of inputs for [`pump`](Self::pump).
     pub(crate) fn new(
         me: NodeId,
-        addresses: BTreeMap<NodeId, String>,
+        addresses: SmallMap<NodeId, String>,
         group: Handle<Replicated, Oneshot<Replicated>>,
     ) -> (Arc<Self>, mpsc::Receiver<Input>) {
         let (inbox, inputs) = mpsc::channel(MAX_INPUTS);

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
-use synod_engine::Violation;
+use synod_engine::{SmallMap, Violation};
 use synod_tasks_core::master::Output;
 use synod_tasks_core::{
     AgentId, BUILT_IN, Event, FrameworkId, Link, Registry, Source, Standing, State, Status, Task,
@@ -34,7 +34,7 @@ pub(crate) struct Checker {
     /// The framework and stream of each unanswered call.
     pub(crate) calls: BTreeMap<Link, (FrameworkId, Link)>,
     /// The latest stream of each framework.
-    streams: BTreeMap<FrameworkId, Link>,
+    streams: SmallMap<FrameworkId, Link>,
     gone: BTreeSet<AgentId>,
     pub(crate) availability: Availability,
     pub(crate) unattended: Unattended,

@@ -7,7 +7,6 @@
 //! Each connection uses its own lane of the link between two nodes, so a new connection can
 //! overtake an abandoned one, as with TCP.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::hash::Hasher;
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use std::time::Duration;
 
 use synod_engine::{
     Class, Context, Corrupt, Engine, Input, Instant, LinkState, Message, Narrative, NodeId, Scene,
-    Without,
+    SmallSet, Without,
 };
 use synod_tasks_core::agent::{self, Agent, Effect};
 use synod_tasks_core::routes::{PortBinding, Table};
@@ -114,7 +113,7 @@ pub struct Connection {
 pub(crate) struct Node {
     config: Config,
     /// The nodes to which a session is open.
-    peers: BTreeSet<NodeId>,
+    peers: SmallSet<NodeId>,
     replayed: Vec<agent::Record>,
     pub(crate) agent: Option<Agent>,
     /// The agent's start on the node's clock, and the wall-clock time of that moment.
@@ -139,7 +138,7 @@ impl Engine for Node {
     fn new(config: Config) -> Self {
         Self {
             config,
-            peers: BTreeSet::new(),
+            peers: SmallSet::new(),
             replayed: Vec::new(),
             agent: None,
             started: (Instant::START, 0),

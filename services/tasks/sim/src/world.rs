@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_engine::{NodeId, TaskId, Token, Violation};
+use synod_engine::{NodeId, SmallMap, TaskId, Token, Violation};
 use synod_sim::{App, AppContext, Caller};
 use synod_tasks_core::master::Output;
 use synod_tasks_core::{Link, Nodes};
@@ -40,7 +40,7 @@ pub struct World {
     /// The schedulers of all frameworks, in order of creation.
     pub schedulers: Vec<Scheduler>,
     pub(crate) masters: Vec<MasterNode>,
-    pub(crate) clocks: BTreeMap<NodeId, WallClock>,
+    pub(crate) clocks: SmallMap<NodeId, WallClock>,
     pub(crate) log: Log,
     pub(crate) nodes: Arc<Nodes>,
     pub(crate) checker: Checker,

@@ -1,8 +1,6 @@
 //! A node's knowledge of the other nodes, from their status messages.
 
-use alloc::collections::BTreeMap;
-
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 
 use crate::config::TICKS_PER_TIMEOUT;
 use crate::{Standing, Status};
@@ -12,7 +10,7 @@ const FORGET_TICKS: u32 = 4 * TICKS_PER_TIMEOUT;
 
 /// The last status of each node, and the number of ticks since its last message.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Members(BTreeMap<NodeId, (Status, u32)>);
+pub(crate) struct Members(SmallMap<NodeId, (Status, u32)>);
 
 impl Members {
     pub(crate) fn update(&mut self, id: NodeId, status: Status) {

@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_engine::{Input, LinkState, NodeId, To};
+use synod_engine::{Input, LinkState, NodeId, SmallMap, To};
 use synod_io::driver::Driver;
 use synod_vm_core::{Message, Standing, Vm};
 use tokio::net::TcpListener;
@@ -58,8 +58,8 @@ pub(crate) struct Mesh {
     pub(crate) own: Contact,
     pub(crate) home: Home,
     pub(crate) welcome: Arc<Welcome>,
-    peers: BTreeMap<NodeId, Peer>,
-    channels: BTreeMap<NodeId, Link>,
+    peers: SmallMap<NodeId, Peer>,
+    channels: SmallMap<NodeId, Link>,
     dials: BTreeMap<SocketAddr, Dial>,
     highest_id: NodeId,
     /// Whether a replica was forgotten that may still be alive.
@@ -113,8 +113,8 @@ impl Mesh {
             own,
             home,
             welcome,
-            peers: BTreeMap::new(),
-            channels: BTreeMap::new(),
+            peers: SmallMap::new(),
+            channels: SmallMap::new(),
             dials: BTreeMap::new(),
             has_forgotten: false,
             has_had_primary: false,

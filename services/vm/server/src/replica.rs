@@ -12,12 +12,11 @@ mod resume;
 mod startup;
 mod storage;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_engine::{Engine, Input, NodeId, TaskId, To};
+use synod_engine::{Engine, Input, NodeId, SmallMap, TaskId, To};
 use synod_io::driver::{Action, Driver};
 use synod_vm_core::{Done, Event, Message, Order, Position, Request, Standing, Task, Vm};
 use tokio::sync::mpsc;
@@ -111,7 +110,7 @@ struct Replica {
     /// The log that the relay of a restart has chosen for this replica.
     chosen_log: Option<Summary>,
     /// The clones of [`Context::log_readers`], by backup.
-    log_readers: BTreeMap<NodeId, Arc<()>>,
+    log_readers: SmallMap<NodeId, Arc<()>>,
     /// The replica's result, once it has ended. `Ok` if the whole machine has ended.
     end: Option<Result<Closure>>,
 }

@@ -2,12 +2,11 @@
 //! each of the user's requests with a count and a random number.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use synod_engine::{Engine, NodeId, Token};
+use synod_engine::{Engine, NodeId, SmallMap, Token};
 use synod_error::{ErrorMessage, bail};
 use synod_lab::{Action, Setting, Setup, SimOf, Spec, System, Textbook, running};
 use synod_sim::{Entry, Sim, Transport};
@@ -81,7 +80,7 @@ const SHOWN_OUTPUTS: usize = 4;
 
 struct Pair {
     environment: Rc<RefCell<Environment>>,
-    channels: BTreeMap<NodeId, Channel>,
+    channels: SmallMap<NodeId, Channel>,
     /// The answers that relays have passed on.
     answers: Vec<Outbound>,
     requests: u64,
@@ -194,7 +193,7 @@ impl System for Pair {
         let config = Config { max_lag_ms: setup.number("max_lag"), ..CONFIG };
         let nodes = (0..=setup.number("replicas")).map(NodeId).map(|id| (id, (id, config, rules)));
         let sim = Sim::new(plan, nodes, environment.clone(), Checks::default(), ());
-        Ok((Self { environment, channels: BTreeMap::new(), answers: Vec::new(), requests: 0 }, sim))
+        Ok((Self { environment, channels: SmallMap::new(), answers: Vec::new(), requests: 0 }, sim))
     }
 
     /// Runs until the backup has replayed the guest's start.

@@ -2,11 +2,11 @@
 //! A relay has the clients, which check their answers.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use synod_engine::{Input, NodeId, TaskId, Token, Without};
+use synod_engine::{Input, NodeId, SmallMap, SmallSet, TaskId, Token, Without};
 use synod_sim::{App, Caller};
 use synod_vm_core::{
     Buffer, Done, Ending, Entry, Event, Inbound, Need, Notice, Order, Outbound, Request, Served,
@@ -32,7 +32,7 @@ pub(crate) struct Transcript {
 #[derive(Default)]
 pub struct Environment {
     /// The time per log entry of each replica that is slower than usual.
-    pub slow: BTreeMap<NodeId, Duration>,
+    pub slow: SmallMap<NodeId, Duration>,
     /// Whether all claims fail.
     pub is_arbiter_down: bool,
     /// The notices that relays have received.
@@ -51,12 +51,12 @@ pub struct Environment {
     requests_per_client: u64,
     /// The arbiter's state: the winner of each epoch.
     pub(crate) winners: BTreeMap<u64, NodeId>,
-    guests: BTreeMap<NodeId, Guest>,
-    started: BTreeSet<NodeId>,
+    guests: SmallMap<NodeId, Guest>,
+    started: SmallSet<NodeId>,
     /// Whether the user of the lab sends the requests and causes all faults.
     is_scripted: bool,
     /// Recorded in scripted runs only.
-    transcripts: BTreeMap<NodeId, Transcript>,
+    transcripts: SmallMap<NodeId, Transcript>,
 }
 
 impl Environment {

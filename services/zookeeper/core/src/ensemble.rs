@@ -1,11 +1,10 @@
 //! The list of servers, as `zoo.cfg`, `reconfig` and the node `/zookeeper/config` write it.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use core::fmt;
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap, SmallSet};
 
 use crate::{CONFIG, Error, Node, Tree};
 
@@ -31,7 +30,7 @@ pub struct Member {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Ensemble {
     /// The servers by their ids.
-    pub members: BTreeMap<u64, Member>,
+    pub members: SmallMap<u64, Member>,
     /// The zxid of the last change.
     pub version: i64,
 }
@@ -166,7 +165,7 @@ impl Ensemble {
     /// Whether two servers have the same port on the same host.
     #[must_use]
     pub fn has_shared_port(&self) -> bool {
-        let mut seen = BTreeSet::new();
+        let mut seen = SmallSet::new();
         !self.members.values().all(|member| {
             seen.insert((&member.host, member.quorum_port))
                 && seen.insert((&member.host, member.election_port))

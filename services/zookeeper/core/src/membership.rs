@@ -22,11 +22,11 @@
 #[cfg(test)]
 mod tests;
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
+use synod_engine::{SmallMap, SmallSet};
 
 /// Time for which the answers must stay the same before a mere majority founds a cluster. Servers that
 /// are started together appear within it, and so does one that restarts as a founder.
@@ -59,9 +59,9 @@ synod_engine::rules! {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Seats {
     /// The first voters. Empty unless this server is a witness.
-    pub founders: BTreeSet<u64>,
+    pub founders: SmallSet<u64>,
     /// The servers that have claimed their seat, or have run in the cluster.
-    pub taken: BTreeSet<u64>,
+    pub taken: SmallSet<u64>,
 }
 
 /// A server's description of itself.
@@ -72,7 +72,7 @@ pub struct Standing {
     /// The name of its replicated log. `None` from a release that does not report it.
     pub log: Option<String>,
     /// The voters in its file.
-    pub voters: BTreeSet<u64>,
+    pub voters: SmallSet<u64>,
     /// Whether its log may hold a client's write.
     pub has_data: bool,
     /// Whether it has files of ZooKeeper, and may still offer them as a founder.
@@ -80,7 +80,7 @@ pub struct Standing {
     /// The leader that it knows.
     pub leader: Option<u64>,
     /// The hosts of the servers that its tree lists.
-    pub hosts: BTreeSet<String>,
+    pub hosts: SmallSet<String>,
     /// Its knowledge of the founders.
     pub seats: Seats,
 }
@@ -108,7 +108,7 @@ pub struct View {
     /// Whether it is a member, and knows a leader.
     pub has_leader: bool,
     /// The other servers in its file.
-    pub others: BTreeMap<u64, Answer>,
+    pub others: SmallMap<u64, Answer>,
 }
 
 /// A server's next step.
@@ -151,7 +151,7 @@ impl Seats {
     pub fn is_free<'a>(
         all: impl Iterator<Item = &'a Self> + Clone,
         id: u64,
-        voters: &BTreeSet<u64>,
+        voters: &SmallSet<u64>,
         rules: impl Rules,
     ) -> bool {
         let has_witness = all.clone().any(|seats| seats.founders == *voters);
@@ -222,8 +222,8 @@ impl View {
         }
 
         // A seat comes first: a newcomer leaves the cluster with one voter less until it has caught up.
-        let clusters = BTreeSet::from_iter(self.running().filter_map(|(_, other)| other.cluster));
-        let led = Vec::from_iter(BTreeSet::from_iter(self.leaders()));
+        let clusters = SmallSet::from_iter(self.running().filter_map(|(_, other)| other.cluster));
+        let led = Vec::from_iter(SmallSet::from_iter(self.leaders()));
         let mut candidates = clusters.iter().filter(|cluster| led.is_empty() || led == [**cluster]);
         if let Some(cluster) = candidates.find(|cluster| self.has_seat_in(**cluster, rules)) {
             return Step::TakeSeat(*cluster);
@@ -247,10 +247,12 @@ impl View {
 
         let agrees = |other: &Standing| other.voters == self.own.voters && !has_other_log(other);
         let ready = self.members_of(None).filter(|(_, other)| agrees(other)).map(|(id, _)| id);
-        let ready = &BTreeSet::from_iter(ready.chain([self.id])) & &self.own.voters;
+        let ready: SmallSet<_> =
+            ready.chain([self.id]).filter(|id| self.own.voters.contains(id)).collect();
         let peers =
             self.members_of(None).filter(|(_, other)| other.has_files == self.own.has_files);
-        let peers = &BTreeSet::from_iter(peers.map(|(id, _)| id).chain([self.id])) & &ready;
+        let peers = peers.map(|(id, _)| id).chain([self.id]);
+        let peers: SmallSet<_> = peers.filter(|id| ready.contains(id)).collect();
 
         // A silent server may have data, and only be slow. Servers without files need time to notice
         // this one's, before it restarts.

@@ -3,14 +3,14 @@
 //! The leader admits the listed servers once they run, and removes the others.
 //! [`placement`](crate::placement) brings a server into the leader's cluster first.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use synod_client::{Operator, Options, status_of};
 use synod_consensus::{Change, Contact, MemberRole, Status};
-use synod_engine::{NodeId, Sound};
+use synod_engine::{NodeId, SmallSet, Sound};
 use synod_runtime::NodeStatus;
 use synod_zookeeper_core::Mode;
 use synod_zookeeper_core::ensemble::{Ensemble, Member, node_id};
@@ -65,7 +65,7 @@ pub(crate) fn has_joined(host: &Host) -> bool {
 
 /// The stopped voters that this server's file no longer lists. They raise the majority above the one that
 /// the operator expects, so the server has them removed before it reports a role.
-fn dropped_voters(host: &Host, file: &Ensemble, status: &NodeStatus) -> BTreeSet<NodeId> {
+fn dropped_voters(host: &Host, file: &Ensemble, status: &NodeStatus) -> SmallSet<NodeId> {
     let is_dropped = |node: &NodeId| find(file, *node).is_none() && !is_connected(status, *node);
     let voters = status.log.members.quorum();
     voters.iter().filter(|node| !host.settings.reconfig && is_dropped(node)).collect()

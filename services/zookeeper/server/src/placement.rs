@@ -4,7 +4,6 @@
 //! A node's cluster is fixed at its start. A step that changes the cluster therefore replaces this
 //! process by `synod zookeeper serve`, which reads the step from the environment.
 
-use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -16,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use synod_client::status_of;
-use synod_engine::{ClusterId, NodeId, Sound};
+use synod_engine::{ClusterId, NodeId, SmallMap, Sound};
 use synod_error::ErrorMessage;
 use synod_http::rejoin::held_up;
 use synod_io::sync::lock;
@@ -60,7 +59,7 @@ pub(crate) struct Placement {
     seats: Mutex<Seats>,
     obstacle: Mutex<Option<Obstacle>>,
     /// The other members that answered the last round. `None` before the first one.
-    members: Mutex<Option<BTreeMap<u64, Standing>>>,
+    members: Mutex<Option<SmallMap<u64, Standing>>>,
     /// Whether the others have been asked since the cluster has had its first data. By then this server
     /// has noticed a second tree, and has become a witness of the free seats.
     pub(crate) has_asked: AtomicBool,
@@ -137,7 +136,7 @@ pub(crate) async fn run(host: &Host, in_file: &Ensemble) {
     }
 
     let (mut previous, mut changed_at) = (None, Instant::now());
-    let mut with_files = BTreeMap::new();
+    let mut with_files = SmallMap::new();
     loop {
         let is_serving = *host.mode.borrow() == Mode::Serving;
         sleep(if is_serving { INTERVAL } else { FIRST_INTERVAL }).await;
@@ -211,7 +210,7 @@ pub fn give_up_if_replaced(dir: &Path, cluster: u64) -> Result<(), ErrorMessage>
 }
 
 /// Repeats the last answer of a waiting server with ZooKeeper's files, while that restarts as a founder.
-fn bridge_restarts(view: &mut View, with_files: &mut BTreeMap<u64, (Instant, Standing)>) {
+fn bridge_restarts(view: &mut View, with_files: &mut SmallMap<u64, (Instant, Standing)>) {
     with_files.retain(|_, (seen_at, _)| seen_at.elapsed() < RESTART_TIME);
     for (id, answer) in &mut view.others {
         match (&*answer, with_files.get(id)) {
@@ -240,7 +239,7 @@ async fn look(host: &Host, listed: &Ensemble, claimed: Option<u64>) -> View {
         (id, answer.ok().flatten().unwrap_or(Answer::Silent))
     });
     let answers = join_all(answers).await;
-    let mut others = BTreeMap::new();
+    let mut others = SmallMap::new();
     others.extend(answers);
 
     // The own state is read last, so that a step rests on the newest one.

@@ -6,7 +6,6 @@
 //! leaves at least two voters, some of which may lead. After wiping a voter, it wipes no other
 //! until the first has been removed.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +13,7 @@ use synod_consensus::{
     BadChange, Change, Contact, Epoch, MemberRole, Membership, Outcome, Refusal, ReplicatedLog,
     Role,
 };
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallSet};
 use synod_sim::replicated::{Answer, Call};
 use synod_sim::{ClientId, Outside, Rng, Wipe};
 
@@ -47,7 +46,7 @@ pub struct Operator {
     /// since.
     emptied: Option<NodeId>,
     /// Nodes whose directories were emptied and that are to be members again.
-    unadmitted: BTreeSet<NodeId>,
+    unadmitted: SmallSet<NodeId>,
     /// The last time that a call ended with an unknown outcome.
     in_doubt: Duration,
     /// The last time that a change was confirmed.
@@ -83,7 +82,7 @@ impl Operator {
             waits: None,
             wiped: None,
             emptied: None,
-            unadmitted: BTreeSet::new(),
+            unadmitted: SmallSet::new(),
             in_doubt: Duration::ZERO,
             settled: Duration::ZERO,
             is_closing: false,

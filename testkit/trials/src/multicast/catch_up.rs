@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_error::{ErrorMessage, bail, message};
 
 /// The guarantee that catch-up must meet in a run.
@@ -24,7 +24,7 @@ pub(super) struct Survivor<'a> {
     /// Whether the node crashed before. Messages of its earlier processes may be permanently lost.
     pub(super) has_restarted: bool,
     /// The counts of missed messages that it reports.
-    pub(super) missed: &'a BTreeMap<NodeId, u64>,
+    pub(super) missed: &'a SmallMap<NodeId, u64>,
 }
 
 /// Whether a process received a message by normal delivery, or as an earlier message during

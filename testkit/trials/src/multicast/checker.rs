@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_check::multicast::{self, Broken, Event as Judged, Rule, Step};
-use synod_engine::{Effect, Invariants, NodeId, Sometimes, Stepped, Token, Violation};
+use synod_engine::{Effect, Invariants, NodeId, SmallMap, Sometimes, Stepped, Token, Violation};
 use synod_error::{ErrorMessage, bail};
 use synod_multicast::{Bounded, Event, Member, Multicast, Order, Rules, ViewId};
 
@@ -68,7 +68,7 @@ pub(super) struct Checker {
     promise: Promise,
     ledger: Ledger,
     /// The process id of each node's current incarnation.
-    incarnations: BTreeMap<NodeId, u64>,
+    incarnations: SmallMap<NodeId, u64>,
     count: u64,
     /// The events of each process in each view, in order.
     stays: Vec<Stay>,

@@ -12,12 +12,13 @@ use synod_cluster::config::{AUTH, Cluster, Node};
 use synod_cluster::event::{EndedNode, Event, StartedNode};
 use synod_cluster::processes::{Ended, Processes};
 use synod_cluster::{discovery, layout};
+use synod_engine::SmallMap;
 use synod_host::{SERVICES, Service};
 
 use super::guide::{Guide, MAX_ROWS, rows};
 
 /// The pids of the running nodes, by node id.
-pub(super) type Pids = BTreeMap<u64, u32>;
+pub(super) type Pids = SmallMap<u64, u32>;
 
 pub(super) fn print_event(event: &Event) {
     print_json(&json!(event));

@@ -1,11 +1,10 @@
 //! Survivors whose logs or snapshots may be damaged, for a merge of what is intact in each.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use synod_consensus::Index;
-use synod_engine::GroupId;
+use synod_engine::{GroupId, SmallMap, SmallSet};
 use synod_io::file::{Replacement, create_dir_durably, rename_durably, sync_dir};
 use synod_wal::salvage::salvage;
 use synod_wal::{Entry, Kind};
@@ -21,7 +20,7 @@ use crate::{Identity, Lock, repair};
 pub(super) struct Damage {
     holes: Vec<(PathBuf, u64)>,
     may_lack_tail: bool,
-    marks: BTreeMap<GroupId, (Index, u64)>,
+    marks: SmallMap<GroupId, (Index, u64)>,
 }
 
 /// The intact records of one group on one node.
@@ -68,7 +67,7 @@ impl Survivor {
     /// Reduces the records of engines that are no logs to the live ones. An engine that has lost one
     /// starts empty, which the new cluster id makes safe: no other node has such records to merge.
     fn keep_replayable_records(&mut self) {
-        let mut oldest_live = BTreeMap::new();
+        let mut oldest_live = SmallMap::new();
         for records in self.entries.chunk_by(|one, next| one.group == next.group) {
             let group = records[0].group;
             if self.is_log(group) {
@@ -105,7 +104,7 @@ impl Survivor {
     }
 
     /// The replicated logs that have a record here, or may have had one.
-    pub fn log_groups(&self) -> BTreeSet<GroupId> {
+    pub fn log_groups(&self) -> SmallSet<GroupId> {
         let named = self.kinds.keys().copied().filter(|_| self.damage.may_lack_tail);
         let groups = self.entries.iter().map(|entry| entry.group).chain(named);
         groups.filter(|group| self.is_log(*group)).collect()

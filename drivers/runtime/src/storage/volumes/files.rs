@@ -1,11 +1,10 @@
 //! The marker in each volume, and the node's record of its volumes.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use synod_engine::{FoundingId, NodeId};
+use synod_engine::{FoundingId, NodeId, SmallMap};
 use synod_io::file::write_durably;
 
 use crate::SealedFile;
@@ -78,7 +77,7 @@ impl Marker {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Record {
     node: String,
-    pub(super) volumes: BTreeMap<String, Row>,
+    pub(super) volumes: SmallMap<String, Row>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -98,7 +97,7 @@ impl Record {
         let own = |text: String| toml::from_str::<Self>(&text).ok().filter(|own| own.node == node);
         let record = sealed::read_verified(&dir.join(RECORD_FILE)).ok().and_then(own);
         let record = record.or_else(|| own(SealedFile::of_log(dir, RECORD_FILE).read_copy()?));
-        record.unwrap_or(Self { node, volumes: BTreeMap::new() })
+        record.unwrap_or(Self { node, volumes: SmallMap::new() })
     }
 
     pub(super) fn moves(&self, volume: &str) -> u32 {

@@ -1,10 +1,9 @@
 //! The election of a vacant shard: which copy may stand and when, and the votes.
 
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use synod_engine::quorum::Voters;
-use synod_engine::{Instant, NodeId, Random};
+use synod_engine::{Instant, NodeId, Random, SmallSet};
 
 use super::message::Holding;
 use super::primary::Primary;
@@ -23,7 +22,7 @@ pub(super) enum Candidacy {
     /// Waits until this time, plus a delay for its rank.
     Waiting { turn_at: Instant },
     /// Asks for votes.
-    Standing { epoch: u64, votes: BTreeSet<NodeId>, deadline: Instant },
+    Standing { epoch: u64, votes: SmallSet<NodeId>, deadline: Instant },
 }
 
 /// Whether a copy may be elected.
@@ -64,7 +63,7 @@ impl Shard {
                 self.peers.values().map(|peer| peer.voted).fold(self.memory.voted, u64::max);
             let epoch = voted.max(self.memory.term.stamp.epoch) + 1;
             let deadline = now + shared.config.timeout();
-            candidacy = Candidacy::Standing { epoch, votes: BTreeSet::new(), deadline };
+            candidacy = Candidacy::Standing { epoch, votes: SmallSet::new(), deadline };
             shared.must_beat = true;
         }
         if let Candidacy::Standing { epoch, votes, .. } = &candidacy
@@ -219,7 +218,7 @@ impl Shard {
 
     /// Whether these votes, and this host's own, elect it. A candidate votes for itself only when
     /// that wins the election, so an isolated candidate does not disturb the primary later.
-    fn wins<R: VoteRules>(&self, shared: &Shared<R>, epoch: u64, votes: &BTreeSet<NodeId>) -> bool {
+    fn wins<R: VoteRules>(&self, shared: &Shared<R>, epoch: u64, votes: &SmallSet<NodeId>) -> bool {
         let (term, rules) = (&self.memory.term, shared.config.vote_rules);
         let mut votes = votes.clone();
         if self.ballot(shared, epoch, term.stamp).is_granted(rules) {

@@ -3,14 +3,13 @@
 //! Inputs only update state. [`Input::Flush`] reviews each shard, persists the changes, and then
 //! sends the messages and assignments that depend on them.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::convert::Infallible;
 use core::hash::{Hash, Hasher};
 use core::mem;
 use core::time::Duration;
 
-use synod_engine::{Context, Corrupt, Engine, Input, Instant, NodeId, Sound};
+use synod_engine::{Context, Corrupt, Engine, Input, Instant, NodeId, SmallMap, Sound};
 
 use super::shard::{Shard, Shared};
 use super::term::ShardMemory;
@@ -24,7 +23,7 @@ const SHARDS_PER_HEARTBEAT: usize = 12;
 #[derive(Clone)]
 pub struct Host<R = Sound> {
     shared: Shared<R>,
-    shards: BTreeMap<u32, Shard>,
+    shards: SmallMap<u32, Shard>,
     /// Whether the user has supplied a layout since the start. Until then the host takes no part.
     has_layout: bool,
     published: Assignments,
@@ -49,7 +48,7 @@ impl<R: Rules + VoteRules> Engine for Host<R> {
     fn new(config: Config<R>) -> Self {
         Self {
             shared: Shared::new(config),
-            shards: BTreeMap::new(),
+            shards: SmallMap::new(),
             has_layout: false,
             published: Assignments::default(),
         }

@@ -1,10 +1,9 @@
 //! The primary's work: its lease, changes of its term, and handing over.
 
-use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 use synod_engine::quorum::Voters;
-use synod_engine::{Instant, NodeId};
+use synod_engine::{Instant, NodeId, SmallMap};
 
 use super::shard::{Shard, Shared};
 use super::{Grant, Rules, Term};
@@ -19,7 +18,7 @@ pub(super) struct Primary {
     phase: Phase,
     elected_at: Instant,
     /// The highest version and lease start that each host has granted.
-    grants: BTreeMap<NodeId, (u64, u64)>,
+    grants: SmallMap<NodeId, (u64, u64)>,
     /// The latest lease start that a majority has granted, in the user's clock.
     lease_start_ns: Option<u64>,
     /// The end of the lease that the user may use.
@@ -52,7 +51,7 @@ impl Primary {
         Self {
             phase: Phase::Leading,
             elected_at: shared.now,
-            grants: BTreeMap::new(),
+            grants: SmallMap::new(),
             lease_start_ns: None,
             lease: None,
             unanswered_beats: 0,

@@ -1,9 +1,8 @@
 //! A host's state for one shard: failure detection, leases to the primary, and the local role.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use synod_engine::{Instant, NodeId, Random};
+use synod_engine::{Instant, NodeId, Random, SmallMap};
 
 use super::candidate::Candidacy;
 use super::message::Holding;
@@ -24,7 +23,7 @@ pub(super) struct Shared<R> {
     /// The user's clock at its last report.
     pub(super) user_now: Instant,
     /// The time of the last message from each host that was heard within the timeout.
-    pub(super) heard: BTreeMap<NodeId, Instant>,
+    pub(super) heard: SmallMap<NodeId, Instant>,
     /// Messages that are sent at the next flush.
     pub(super) outbox: Vec<(NodeId, Message)>,
     pub(super) must_persist: bool,
@@ -38,7 +37,7 @@ impl<R> Shared<R> {
             layout: Layout::default(),
             now: Instant::START,
             user_now: Instant::START,
-            heard: BTreeMap::new(),
+            heard: SmallMap::new(),
             outbox: Vec::new(),
             must_persist: false,
             must_beat: false,
@@ -68,7 +67,7 @@ pub(super) struct Shard {
     pub(super) placed: Vec<NodeId>,
     /// The latest time at which this host may have granted a lease.
     granted_at: Instant,
-    pub(super) peers: BTreeMap<NodeId, Peer>,
+    pub(super) peers: SmallMap<NodeId, Peer>,
     pub(super) report: Option<CopyReport>,
     pub(super) primary: Option<Primary>,
     pub(super) candidacy: Option<Candidacy>,
@@ -84,7 +83,7 @@ impl Shard {
             memory,
             placed: Vec::new(),
             granted_at: now,
-            peers: BTreeMap::new(),
+            peers: SmallMap::new(),
             report: None,
             primary: None,
             candidacy: None,

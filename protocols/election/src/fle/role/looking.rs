@@ -4,11 +4,10 @@
 //! same vote in the same round, and no better vote arrives for a while. In *joining*, a quorum
 //! already follows a leader that itself confirms that it leads. An observer can only join.
 
-use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 use synod_engine::quorum::Quorum;
-use synod_engine::{Context, NodeId};
+use synod_engine::{Context, NodeId, SmallMap};
 
 use super::settled::{Found, Settled};
 use crate::fle::{Config, Fle, Notification, Round, Rules, State, Timer, Vote};
@@ -25,7 +24,7 @@ pub(crate) struct Looking {
     /// The nodes that vote and may be elected.
     pub(crate) voters: Quorum,
     /// The latest notification from each voter since this node began to look.
-    received: BTreeMap<NodeId, Notification>,
+    received: SmallMap<NodeId, Notification>,
     /// Whether a quorum has voted alike, and only a better vote can keep it from electing.
     pub(crate) is_closing: bool,
     /// The number of times that the vote was repeated without a change.
@@ -41,7 +40,7 @@ impl Looking {
         own: Option<Vote>,
         voters: Quorum,
     ) -> Self {
-        let received = BTreeMap::new();
+        let received = SmallMap::new();
         let mut looking =
             Self { round, own, vote: own, voters, received, is_closing: false, vain: 0 };
         context.cancel_timer(Timer::Finalize);

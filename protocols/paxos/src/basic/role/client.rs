@@ -2,7 +2,6 @@
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use core::ops::Bound;
 
 use synod_engine::{Context, NodeId, Token};
 
@@ -55,13 +54,10 @@ impl Client {
         let Some(value) = self.open.values().next() else { return };
         let proposers = &config.proposers;
         let next = match self.asked {
-            None => proposers.get(&config.node).or(proposers.first()),
-            Some(asked) => proposers
-                .range((Bound::Excluded(asked), Bound::Unbounded))
-                .next()
-                .or(proposers.first()),
+            None => proposers.iter().find(|proposer| **proposer == config.node),
+            Some(asked) => proposers.iter().find(|proposer| **proposer > asked),
         };
-        let Some(next) = next.copied() else { return };
+        let Some(&next) = next.or(proposers.first()) else { return };
         self.asked = Some(next);
         context.send_now(next, Message::Request { value: value.clone() });
 

@@ -9,9 +9,7 @@
 //! can then show whether a value is chosen (§2.3, last paragraph). After enough fruitless rounds,
 //! the learner asks a proposer to start one.
 
-use alloc::collections::BTreeMap;
-
-use synod_engine::{Context, NodeId};
+use synod_engine::{Context, NodeId, SmallMap};
 
 use crate::basic::node::Paxos;
 use crate::basic::{Config, Message, Proposal, Rules, Timer};
@@ -19,7 +17,7 @@ use crate::basic::{Config, Message, Proposal, Rules, Timer};
 #[derive(Clone, Default, Hash)]
 pub(crate) struct Learner {
     /// The highest proposal that each acceptor is known to have accepted.
-    pub(crate) accepted: BTreeMap<NodeId, Proposal>,
+    pub(crate) accepted: SmallMap<NodeId, Proposal>,
     /// The number of `Ask` rounds since the first known acceptance.
     failed: u32,
 }

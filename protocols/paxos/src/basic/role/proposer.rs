@@ -7,11 +7,10 @@
 //!                 └──────Retry──────────┴───────────────┘   with a higher ballot
 //! ```
 
-use alloc::collections::BTreeSet;
 use core::time::Duration;
 
 use synod_engine::quorum::{Outcome, Tally};
-use synod_engine::{Context, NodeId};
+use synod_engine::{Context, NodeId, SmallSet};
 
 use crate::basic::node::Paxos;
 use crate::basic::{Ballot, Config, Message, Proposal, Record, Rules, Timer, Value};
@@ -29,7 +28,7 @@ pub(crate) struct Work {
     /// The value to propose, unless an accepted one must be adopted.
     pub(crate) value: Value,
     /// The nodes that wait for the outcome. Bounded by the number of nodes.
-    clients: BTreeSet<NodeId>,
+    clients: SmallSet<NodeId>,
     /// The number of abandoned ballots.
     failed: u32,
     /// The present attempt.
@@ -66,7 +65,7 @@ impl Proposer {
                 work.clients.insert(from);
             }
             None => {
-                let clients = BTreeSet::from([from]);
+                let clients = SmallSet::from([from]);
                 self.work = Some(Work { value, clients, failed: 0, phase: Phase::Delayed });
                 self.prepare(config, context);
             }
@@ -204,7 +203,7 @@ impl Proposer {
     }
 
     /// Stops once the outcome is known, and returns the waiting clients.
-    pub(crate) fn stop(&mut self) -> BTreeSet<NodeId> {
+    pub(crate) fn stop(&mut self) -> SmallSet<NodeId> {
         self.work.take().map(|work| work.clients).unwrap_or_default()
     }
 }

@@ -6,12 +6,11 @@
 //! requested one by one. Values that an acceptor knows to be chosen are learned from it first
 //! (`serving.rs`).
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use synod_consensus::{Batch, Index};
-use synod_engine::NodeId;
 use synod_engine::quorum::{Outcome, Tally};
+use synod_engine::{NodeId, SmallMap, SmallSet};
 
 use crate::Ballot;
 use crate::multi::role::Becomes;
@@ -27,7 +26,7 @@ pub(crate) struct Candidate {
     pub(crate) handover: Option<Ballot>,
     /// The first instance in the `Prepare`.
     from: Index,
-    reports: BTreeMap<NodeId, Report>,
+    reports: SmallMap<NodeId, Report>,
     /// The values that other acceptors reported: for each instance, the one of the highest ballot.
     pub(crate) gathered: Slots,
     refusals: Tally,
@@ -72,7 +71,7 @@ impl Candidate {
             ballot,
             handover,
             from,
-            reports: BTreeMap::new(),
+            reports: SmallMap::new(),
             gathered: Slots::default(),
             refusals: Tally::default(),
             has_promised: false,
@@ -86,7 +85,7 @@ impl Candidate {
     /// The nodes that promised this ballot, including `last`.
     pub(crate) fn promised_by(&self, last: Option<NodeId>) -> Vec<NodeId> {
         let known = self.reports.keys().copied();
-        let promised: BTreeSet<NodeId> = known.chain(last).collect();
+        let promised: SmallSet<NodeId> = known.chain(last).collect();
         promised.into_iter().collect()
     }
 

@@ -9,10 +9,8 @@ mod reading;
 mod replication;
 mod transfer;
 
-use alloc::collections::BTreeMap;
-
 use synod_consensus::{Batch, Event, Index, Membership, Refusal};
-use synod_engine::{NodeId, Token};
+use synod_engine::{NodeId, SmallMap, Token};
 use synod_log::{LeaderRequests, Transfer};
 
 use crate::multi::progress::Progress;
@@ -24,7 +22,7 @@ use crate::multi::{Message, Rules, Timer};
 /// The state of a leader: the progress of its followers and its own disk, and its pending requests.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Leader {
-    followers: BTreeMap<NodeId, Progress>,
+    followers: SmallMap<NodeId, Progress>,
     /// The last instance for which this leader has proposed a value.
     last: Index,
     /// The last instance that is durable locally. The leader counts itself only up to here.
@@ -58,7 +56,7 @@ pub(crate) struct Leader {
 
 impl Leader {
     /// The next index to send to each follower.
-    pub(crate) fn next_indexes(&self) -> BTreeMap<NodeId, Index> {
+    pub(crate) fn next_indexes(&self) -> SmallMap<NodeId, Index> {
         self.followers.iter().map(|(node, progress)| (*node, progress.next)).collect()
     }
 
@@ -73,7 +71,7 @@ impl Leader {
         context.set_timer(Timer::Election, state.config.timing.election_timeout_min());
 
         let mut leader = Self {
-            followers: BTreeMap::new(),
+            followers: SmallMap::new(),
             last: state.replica.commit,
             stored: state.replica.commit,
             adopted: state.replica.commit,

@@ -4,10 +4,10 @@
 //! must have delivered these before: at least these in causal order, and exactly these, in the same
 //! sequence, in total order.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
-use synod_engine::{Incarnation, NodeId};
+use synod_engine::{Incarnation, NodeId, SmallMap};
 use synod_multicast::{Member, Order, ViewId};
 
 /// Maximum number of history hashes kept. The total order of a message whose sender lagged further
@@ -26,11 +26,11 @@ pub(crate) struct Evidence {
 /// The order checker of one process.
 pub(crate) struct OrderChecker {
     order: Order,
-    incarnations: BTreeMap<NodeId, Incarnation>,
-    last: BTreeMap<Member, u64>,
+    incarnations: SmallMap<NodeId, Incarnation>,
+    last: SmallMap<Member, u64>,
     /// The last message of each member that others had delivered. The first one delivered here must
     /// be newer.
-    known: BTreeMap<Member, u64>,
+    known: SmallMap<Member, u64>,
     view: Option<ViewId>,
     /// Number of messages delivered in this view.
     count: u64,
@@ -46,9 +46,9 @@ impl OrderChecker {
     pub(crate) fn new(order: Order) -> Self {
         Self {
             order,
-            incarnations: BTreeMap::new(),
-            last: BTreeMap::new(),
-            known: BTreeMap::new(),
+            incarnations: SmallMap::new(),
+            last: SmallMap::new(),
+            known: SmallMap::new(),
             view: None,
             count: 0,
             marks: VecDeque::from([0]),

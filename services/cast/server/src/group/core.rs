@@ -1,13 +1,13 @@
 //! A member's thread: a [`Member`] that checks the senders of datagrams, and takes no input while
 //! its user is behind.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synod_engine::{Input, Instant, NodeId, Random, Token};
+use synod_engine::{SmallMap, Input, Instant, NodeId, Random, Token};
 use synod_key::Mismatch;
 use synod_multicast::{Event, Message, Multicast, Request};
 use synod_runtime::Clock;
@@ -42,7 +42,7 @@ pub(crate) fn heartbeats(duration: Duration) -> u32 {
 #[derive(Default)]
 pub(crate) struct Published {
     pub(crate) counts: Counts,
-    pub(crate) missed: BTreeMap<NodeId, u64>,
+    pub(crate) missed: SmallMap<NodeId, u64>,
     pub(crate) mismatch: Option<Mismatch>,
 }
 

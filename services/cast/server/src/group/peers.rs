@@ -1,11 +1,10 @@
 //! The other members: their addresses, their multicast reachability, and their current
 //! incarnations.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use synod_engine::{Instant, NodeId};
+use synod_engine::{Instant, NodeId, SmallMap};
 
 use super::datagram::{From, Notice};
 
@@ -26,7 +25,7 @@ const WARN_EVERY: Duration = Duration::from_millis(500);
 pub(crate) struct Peers {
     me: From,
     group: Option<SocketAddr>,
-    peers: BTreeMap<NodeId, Peer>,
+    peers: SmallMap<NodeId, Peer>,
     probes: u32,
     probe_at: Instant,
 }

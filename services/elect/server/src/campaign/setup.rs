@@ -1,6 +1,5 @@
 //! Starts the election of each algorithm, and translates its state into a [`LeaderStatus`].
 
-use std::collections::BTreeMap;
 use std::future::pending;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -10,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use synod_consensus::Epoch;
 use synod_election::{Event, Leadership, Request, bully, maximum, ring};
-use synod_engine::{ClusterId, Engine, GroupId, NodeId};
+use synod_engine::{ClusterId, Engine, GroupId, NodeId, SmallMap};
 use synod_engines::EngineName;
 use synod_engines::settings::LogSettings;
 use synod_hosted_logs::create_log;
@@ -39,9 +38,9 @@ struct NodeSetup {
     cluster: ClusterId,
     dir: PathBuf,
     address: SocketAddr,
-    peers: BTreeMap<NodeId, SocketAddr>,
+    peers: SmallMap<NodeId, SocketAddr>,
     /// The peers' addresses as configured, before name resolution.
-    names: BTreeMap<NodeId, String>,
+    names: SmallMap<NodeId, String>,
     leader_timeout: Duration,
     epochs_above: Arc<AtomicU64>,
     options: CampaignOptions,
@@ -153,7 +152,7 @@ impl NodeSetup {
                 log_spare_segments: 1,
                 ..Limits::default()
             },
-            ..NodeConfig::new(*node, *cluster, dir, *address, BTreeMap::new())
+            ..NodeConfig::new(*node, *cluster, dir, *address, SmallMap::new())
         };
         refuse_founder_that_joins(&config)?;
 

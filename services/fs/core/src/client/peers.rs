@@ -1,12 +1,12 @@
 //! The chunk servers that a client prefers or avoids.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::time::Duration;
 
-use synod_engine::{Instant, NodeId};
+use synod_engine::{Instant, NodeId, SmallMap};
 use synod_fs_namespace::Server;
 
 /// Time for which a failed server is avoided. By then the master knows if it is down.
@@ -16,8 +16,8 @@ const SUSPICION: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub struct Peers {
     near: Option<NodeId>,
-    failed_at: BTreeMap<NodeId, Instant>,
-    locations: BTreeMap<NodeId, Location>,
+    failed_at: SmallMap<NodeId, Instant>,
+    locations: SmallMap<NodeId, Location>,
     /// The names and IP addresses of the client's machine.
     own_hosts: BTreeSet<String>,
     /// A server on the client's machine. The client shares its location.
@@ -68,7 +68,7 @@ impl Peers {
     }
 
     /// Records the hosts and racks in the master's list of servers.
-    pub fn locate(&mut self, servers: &BTreeMap<NodeId, Server>) {
+    pub fn locate(&mut self, servers: &SmallMap<NodeId, Server>) {
         for (id, Server { address, rack, is_up, .. }) in servers {
             let (host, rack) = (host_of(address).into(), rack.clone());
             self.locations.insert(*id, Location { host, rack, is_up: *is_up });

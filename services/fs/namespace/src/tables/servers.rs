@@ -4,12 +4,11 @@
 //! 2. At most [`MAX_DISKS`] disks are not removed.
 //! 3. Only disks have a place at which they are mounted.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap, SmallSet};
 
 use crate::disks::{DISK_IDS, DiskDuty, DiskState, MAX_DISKS, Profile};
 use crate::{Error, Server};
@@ -21,9 +20,9 @@ const MAX_SOURCES: usize = 7;
 
 #[derive(Clone, Default)]
 pub(crate) struct Servers {
-    servers: BTreeMap<NodeId, Server>,
+    servers: SmallMap<NodeId, Server>,
     /// Servers that get no new chunks, and whose chunks move elsewhere.
-    draining: BTreeSet<NodeId>,
+    draining: SmallSet<NodeId>,
     /// Removed disks stay, so that their ids are not reused and their reports are recognized.
     disks: OrdMap<NodeId, DiskState>,
     profiles: OrdMap<NodeId, Profile>,
@@ -39,7 +38,7 @@ pub(crate) enum DiskRow {
 }
 
 impl Servers {
-    pub(crate) fn all(&self) -> &BTreeMap<NodeId, Server> {
+    pub(crate) fn all(&self) -> &SmallMap<NodeId, Server> {
         &self.servers
     }
 
@@ -55,7 +54,7 @@ impl Servers {
         self.servers.iter().filter(|(_, server)| server.is_up).map(|(id, server)| (*id, server))
     }
 
-    pub(crate) fn draining(&self) -> &BTreeSet<NodeId> {
+    pub(crate) fn draining(&self) -> &SmallSet<NodeId> {
         &self.draining
     }
 
@@ -105,7 +104,7 @@ impl Servers {
         self.servers.insert(id, server).is_some_and(|before| before.is_alone)
     }
 
-    pub(crate) fn set_draining(&mut self, draining: BTreeSet<NodeId>) {
+    pub(crate) fn set_draining(&mut self, draining: SmallSet<NodeId>) {
         self.draining = draining;
     }
 
@@ -159,7 +158,7 @@ impl Servers {
 
     pub(crate) fn set_disks(
         &mut self,
-        ids: &BTreeSet<NodeId>,
+        ids: &SmallSet<NodeId>,
         state: DiskState,
     ) -> Result<NodeId, Error> {
         let first = *ids.first().ok_or(Error::Malformed)?;

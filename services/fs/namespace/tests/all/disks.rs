@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use synod_consensus::StateMachine;
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallSet};
 use synod_fs_namespace::disks::{DiskAnswer, DiskCommand, DiskState, Profile, is_disk};
 use synod_fs_namespace::{Error, Namespace};
 
@@ -84,7 +84,7 @@ fn a_disk_drains_resumes_and_is_removed() {
     let (mut leader, ids) = four_disks();
     leader.put("/f", 3, 20);
     leader.put("/one", 1, 8);
-    let leaving = BTreeSet::from([ids[0]]);
+    let leaving = SmallSet::from([ids[0]]);
     assert_eq!(leader.departure(&leaving).only_copies.paths, ["/one"]);
     assert_eq!(leader.departure(&ids[..3].iter().copied().collect()).only_copies.files, 2);
 

@@ -1,12 +1,12 @@
 //! A leader with its duties, and chunk servers that answer at once.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::{Batch, Epoch, Index, Outcome, Payload};
-use synod_engine::{Instant, NodeId};
+use synod_engine::{Instant, NodeId, SmallMap, SmallSet};
 use synod_fs_namespace::chunks::{Chunk, Commit, Handle, Lease, RequestId, Stamp};
 use synod_fs_namespace::disks::{
     DiskAnswer, DiskCommand, DiskQuery, DiskState, Profile, Report, Space,
@@ -36,30 +36,30 @@ pub(crate) struct Leader {
     now: Instant,
     requests: u64,
     pub(crate) roster: Roster,
-    pub(crate) running: BTreeSet<NodeId>,
-    pub(crate) full: BTreeSet<NodeId>,
-    pub(crate) processes: BTreeMap<NodeId, Process>,
+    pub(crate) running: SmallSet<NodeId>,
+    pub(crate) full: SmallSet<NodeId>,
+    pub(crate) processes: SmallMap<NodeId, Process>,
     /// The committed state that each server has of each chunk. Nothing is ever deleted.
     pub(crate) disks: BTreeMap<(NodeId, Handle), Stamp>,
     /// The number of replicas that were copied from one server to another.
     pub(crate) fetches: u32,
 }
 
-pub(crate) fn nodes<const N: usize>(ids: [u64; N]) -> BTreeSet<NodeId> {
+pub(crate) fn nodes<const N: usize>(ids: [u64; N]) -> SmallSet<NodeId> {
     ids.map(NodeId).into()
 }
 
 impl Leader {
     pub(crate) fn new(servers: u64, is_upgraded: bool) -> Self {
-        let members: BTreeSet<_> = (1..=servers).map(NodeId).collect();
+        let members: SmallSet<_> = (1..=servers).map(NodeId).collect();
         let mut leader = Self {
             replica: Replica::new(Namespace::default(), Index::ZERO),
             now: Instant::START,
             requests: 0,
             roster: Roster { is_upgraded, members: members.clone(), ..Roster::default() },
             running: members,
-            full: BTreeSet::new(),
-            processes: BTreeMap::new(),
+            full: SmallSet::new(),
+            processes: SmallMap::new(),
             disks: BTreeMap::new(),
             fetches: 0,
         };
@@ -164,7 +164,7 @@ impl Leader {
         space
     }
 
-    pub(crate) fn departure(&mut self, leaving: &BTreeSet<NodeId>) -> Drain {
+    pub(crate) fn departure(&mut self, leaving: &SmallSet<NodeId>) -> Drain {
         let reports = self.reports();
         self.state().departure(&reports, leaving).unwrap()
     }
@@ -252,9 +252,9 @@ impl Leader {
     }
 
     /// The different sets of holders among the chunks of a file.
-    pub(crate) fn holders(&mut self, at: &str) -> Vec<BTreeSet<NodeId>> {
+    pub(crate) fn holders(&mut self, at: &str) -> Vec<SmallSet<NodeId>> {
         let sets = self.chunks(at).into_iter().map(|chunk| chunk.holders.into_iter().collect());
-        sets.collect::<BTreeSet<_>>().into_iter().collect()
+        sets.collect::<SmallSet<_>>().into_iter().collect()
     }
 
     pub(crate) fn reports(&mut self) -> Reports {

@@ -1,9 +1,7 @@
 //! The master by itself, command by command.
 
-use std::collections::BTreeMap;
-
 use synod_consensus::{Epoch, Index, StateMachine};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_fs_namespace::chunks::{CHUNK_BYTES, Commit, Lease, RequestId, Stamp};
 use synod_fs_namespace::{
     Access, Answer, Attribute, Change, Command, Done, Duty, Entry, Error, InodeId, Layout,
@@ -174,7 +172,7 @@ fn snapshots_in_the_manner_of_hdfs_are_hidden_and_read_only() {
 
 #[test]
 fn copies_go_to_different_racks_and_evenly_to_their_servers() {
-    let (mut master, mut counts) = (Master::with("aabbcc"), BTreeMap::<NodeId, u32>::new());
+    let (mut master, mut counts) = (Master::with("aabbcc"), SmallMap::<NodeId, u32>::new());
     let file = master.change("/f", create()).unwrap();
     for index in 0..1_000 {
         let mut chain = master.lease(file, index).unwrap().chain;

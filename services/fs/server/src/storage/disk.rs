@@ -1,12 +1,11 @@
 //! Starts and stops one disk of a storage node, and reports its problems.
 
-use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
-use synod_engine::FoundingId;
+use synod_engine::{FoundingId, SmallSet};
 use synod_error::ErrorMessage;
 use synod_fs_client::wire::Request;
 use synod_fs_namespace::chunks::RequestId;
@@ -235,7 +234,7 @@ async fn announce_restart(node: &Node) {
     if node.standing.get().fault.is_some() {
         return;
     }
-    let set = DiskCommand::Set(BTreeSet::from([node.id]), DiskState::Restarting);
+    let set = DiskCommand::Set(SmallSet::from([node.id]), DiskState::Restarting);
     let id = RequestId { session: random::u64(), number: 1 };
     let request = Request::Command(Command::Disk(id, set));
     let response = node.client.links().master::<Response>(&request, ANNOUNCE_TIMEOUT).await;

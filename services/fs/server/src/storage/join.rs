@@ -11,7 +11,6 @@
 //! The disk waits, and writes nothing, while its directory is missing or read-only, belongs to another
 //! founding, or is empty at the place where the master knows a disk.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -19,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use synod_engine::{ClusterId, FoundingId, NodeId};
+use synod_engine::{ClusterId, FoundingId, NodeId, SmallMap};
 use synod_error::ErrorMessage;
 use synod_fs_client::wire::{Request, TIMEOUT, greet, within};
 use synod_fs_client::{Client, Error as ClientError, Options};
@@ -255,7 +254,7 @@ impl Disk {
         cluster: ClusterId,
         store: &Arc<Store>,
         client: &Client,
-        servers: &BTreeMap<NodeId, Server>,
+        servers: &SmallMap<NodeId, Server>,
     ) -> Result<Option<NodeId>, JoinError> {
         let dir = self.config.dir.clone();
         let owner = blocking(move || Owner::read(&dir)).await?;

@@ -2,12 +2,12 @@
 //!
 //! `table` lists the supported flags, and `file` reads `--config-file`.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use synod_cluster::config::is_host_and_port;
+use synod_engine::SmallMap;
 use synod_error::{ErrorMessage, message};
 
 pub(super) use table::help;
@@ -28,7 +28,7 @@ const CHECKED: [&str; 4] =
 #[derive(Debug, Default)]
 pub(super) struct Flags {
     /// Each flag by its name, with the way in which it was given, and its value.
-    values: BTreeMap<String, (String, String)>,
+    values: SmallMap<String, (String, String)>,
     refusals: Vec<String>,
     warnings: Vec<String>,
 }
@@ -249,7 +249,7 @@ impl Flags {
     }
 
     /// The entries of `--feature-gates`. The last of a repeated gate counts.
-    pub(super) fn gates(&self) -> BTreeMap<String, bool> {
+    pub(super) fn gates(&self) -> SmallMap<String, bool> {
         let pairs = items(self.text("feature-gates").unwrap_or_default());
         let pairs = pairs.filter_map(|gate| gate.split_once('='));
         pairs.map(|(name, on)| (name.trim().into(), boolean(on.trim()) == Some("true"))).collect()

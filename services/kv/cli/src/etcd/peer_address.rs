@@ -9,11 +9,11 @@
 //!
 //! The connector runs the check on a thread for blocking work, within the timeout of the handshake.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, ToSocketAddrs};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
+use synod_engine::{SmallMap, SmallSet};
 use synod_error::{ErrorMessage, message};
 use synod_io::sync::lock;
 use synod_tls::address::host;
@@ -36,7 +36,7 @@ pub(super) struct AddressCheck {
     /// The file of the certificate with which this member calls.
     own_file: String,
     member_hosts: Vec<String>,
-    confirmed: Mutex<BTreeMap<AddressNames, Instant>>,
+    confirmed: Mutex<SmallMap<AddressNames, Instant>>,
 }
 
 impl AddressCheck {
@@ -106,7 +106,7 @@ impl AddressCheck {
         // stand in for the others, as a pod has one name for each of its services.
         let exact = names.iter().filter(|name| !name.starts_with("*."));
         let listed = self.member_hosts.iter().filter(|host| covers(names, host));
-        let hosts = BTreeSet::from_iter(exact.chain(listed).cloned());
+        let hosts = SmallSet::from_iter(exact.chain(listed).cloned());
 
         // The lookups run in parallel, so that one which hangs does not delay a match.
         let (sender, matches) = mpsc::channel();

@@ -1,18 +1,17 @@
 //! Tests of the outbox, without sockets.
 
-use std::collections::BTreeMap;
 
 use bytes::BytesMut;
 use prometheus_client::metrics::gauge::Gauge;
 use synod_client::wire::FromServer;
-use synod_engine::NodeId;
+use synod_engine::{SmallMap, NodeId};
 use synod_kv_core::message::{Entry, Query};
 use synod_kv_core::wire::Outcome as WireOutcome;
 
 use super::*;
 
 fn outbox(max_bytes: usize) -> Arc<Outbox> {
-    let configured = BTreeMap::from([(NodeId(2), "there:1".to_owned())]);
+    let configured = SmallMap::from([(NodeId(2), "there:1".to_owned())]);
     let addresses = Addresses::new(configured, Arc::default, |_| None);
     Arc::new(Outbox::new(
         max_bytes / 2,

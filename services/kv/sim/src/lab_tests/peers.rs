@@ -6,13 +6,12 @@
 //! only compare indices, and never assume that the first command has index 1.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::{Epoch, Index, Role, Status};
-use synod_engine::{NodeId, Violation};
+use synod_engine::{NodeId, SmallSet, Violation};
 use synod_engines::settings::LogSettings;
 use synod_engines::{EngineName, with_engine};
 use synod_sim::{Plan, Rng, Verdict};
@@ -39,7 +38,7 @@ pub(super) struct Peers {
     /// The scenario's random number generator.
     pub(super) rng: Rng,
     ledger: Rc<RefCell<Ledger>>,
-    cut: BTreeSet<NodeId>,
+    cut: SmallSet<NodeId>,
     /// Number of commands created.
     commands: u64,
 }
@@ -68,7 +67,7 @@ impl Peers {
     /// Wraps an existing cluster of `count` nodes with any service.
     pub(super) fn of(nodes: Box<dyn Nodes>, setting: Setting, count: u64) -> Self {
         let (all, rng) = ((1..=count).map(NodeId).collect(), Rng::new(!setting.seed));
-        let (engine, ledger, cut) = (setting.engine, Rc::default(), BTreeSet::new());
+        let (engine, ledger, cut) = (setting.engine, Rc::default(), SmallSet::new());
         Self { engine, nodes, all, rng, ledger, cut, commands: 0 }
     }
 
@@ -181,7 +180,7 @@ impl Peers {
 
     /// The epoch that all who are connected are in.
     pub(super) fn epoch(&self) -> Result<Epoch, Verdict> {
-        let epochs: BTreeSet<Epoch> = self.connected().map(|status| status.epoch).collect();
+        let epochs: SmallSet<Epoch> = self.connected().map(|status| status.epoch).collect();
         match epochs.first() {
             Some(epoch) if epochs.len() == 1 && *epoch > Epoch(0) => Ok(*epoch),
             _ => Err(broken("One Epoch for All", format!("{epochs:?}"))),

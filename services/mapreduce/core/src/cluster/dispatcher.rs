@@ -1,11 +1,11 @@
 //! The leader's table of workers, and the sharing of their slots among the running jobs.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use synod_engine::{Instant, NodeId};
+use synod_engine::{Instant, NodeId, SmallMap, SmallSet};
 
 use super::job::{Change, Job};
 use super::placement::Placement;
@@ -55,10 +55,10 @@ struct Finish {
 }
 
 pub(super) struct Dispatcher {
-    workers: BTreeMap<WorkerId, Member>,
-    jobs: BTreeMap<JobId, Placement>,
-    finishes: BTreeMap<JobId, Finish>,
-    pub(super) draining: BTreeSet<NodeId>,
+    workers: SmallMap<WorkerId, Member>,
+    jobs: SmallMap<JobId, Placement>,
+    finishes: SmallMap<JobId, Finish>,
+    pub(super) draining: SmallSet<NodeId>,
     changes: Vec<(JobId, u32, Change)>,
     /// The number of the last [`StepId::Finish`]. It starts at random.
     last_finish: u64,
@@ -75,10 +75,10 @@ impl Dispatcher {
     pub(super) fn new(state: &Jobs, random: u64, now: Instant, now_ms: u64) -> Self {
         let has_begun = state.tasks().any(|(_, tasks)| tasks.epoch() > 0 && tasks.end().is_none());
         let mut dispatcher = Self {
-            workers: BTreeMap::new(),
-            jobs: BTreeMap::new(),
-            finishes: BTreeMap::new(),
-            draining: BTreeSet::new(),
+            workers: SmallMap::new(),
+            jobs: SmallMap::new(),
+            finishes: SmallMap::new(),
+            draining: SmallSet::new(),
             changes: Vec::new(),
             last_finish: random,
             started: (now, now_ms),
@@ -390,7 +390,7 @@ impl Dispatcher {
                 Answer::Jobs(jobs.iter().map(view).map(brief).collect())
             }
             Query::Job(id) => {
-                let job = id.map_or(jobs.last_key_value(), |id| jobs.get_key_value(&id));
+                let job = id.map_or(jobs.last_key_value(), |id| jobs.range(id..=id).next());
                 Answer::Jobs(job.into_iter().map(view).collect())
             }
             Query::Workers => {
@@ -429,11 +429,11 @@ impl Dispatcher {
     }
 }
 
-fn is_draining(worker: &WorkerInfo, draining: &BTreeSet<NodeId>) -> bool {
+fn is_draining(worker: &WorkerInfo, draining: &SmallSet<NodeId>) -> bool {
     worker.node.is_some_and(|node| draining.contains(&node))
 }
 
-fn assign(workers: &mut BTreeMap<WorkerId, Member>, worker: WorkerId, work: WorkId) {
+fn assign(workers: &mut SmallMap<WorkerId, Member>, worker: WorkerId, work: WorkId) {
     let member = workers.get_mut(&worker).expect("work goes to a live worker");
     member.assigned.insert(work);
     member.needs_orders = true;

@@ -1,13 +1,13 @@
 //! The leader's duties: runs the dispatcher, proposes its changes, and holds its orders until those
 //! changes are committed.
 
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::Epoch;
-use synod_engine::{Instant, NodeId};
+use synod_engine::{Instant, NodeId, SmallSet};
 use synod_replica::{Duties, InteractiveDuties};
 
 use super::dispatcher::Dispatcher;
@@ -47,7 +47,7 @@ pub enum DutyInput {
     /// A worker has stopped for good.
     Left(WorkerId),
     /// The nodes that are being drained.
-    Draining(BTreeSet<NodeId>),
+    Draining(SmallSet<NodeId>),
 }
 
 /// The leader's duties.

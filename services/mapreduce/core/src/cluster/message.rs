@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap, SmallSet};
 
 use super::{Grant, JobId, Paths, Split};
 use crate::{Attempt, Failure, Holder, Output, Source, Work};
@@ -90,7 +90,7 @@ pub struct Report {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Orders {
     /// The jobs whose files the worker keeps. It removes those of any other.
-    pub jobs: BTreeSet<JobId>,
+    pub jobs: SmallSet<JobId>,
     /// The work that the worker keeps. It stops or forgets any other.
     pub work: BTreeSet<WorkId>,
     /// The details of the work that the worker has not reported yet.
@@ -98,7 +98,7 @@ pub struct Orders {
     /// Map outputs that are new since the last orders. Their loss costs only time.
     pub prefetch: Vec<Prefetch>,
     /// The addresses of the workers that hold the sources in `start` and `prefetch`.
-    pub addresses: BTreeMap<WorkerId, String>,
+    pub addresses: SmallMap<WorkerId, String>,
 }
 
 /// Work for a worker.

@@ -1,6 +1,5 @@
 //! The state machine: all jobs of a cluster.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -10,7 +9,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_codec::{decode, to_vec};
 use synod_consensus::{Epoch, Index, RestoreError, StateMachine};
-use synod_engine::Without;
+use synod_engine::{SmallMap, Without};
 use synod_error::{ErrorMessage, bail, message};
 
 use super::job::{Change, Job};
@@ -137,7 +136,7 @@ pub struct Contents {
     pub(super) epoch: Epoch,
     pub(super) mark: Mark,
     last_id: u64,
-    pub(super) jobs: BTreeMap<JobId, Arc<Job>>,
+    pub(super) jobs: SmallMap<JobId, Arc<Job>>,
 }
 
 /// One node's copy of the jobs.

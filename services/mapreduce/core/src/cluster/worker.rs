@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use synod_engine::Without;
+use synod_engine::{SmallMap, Without};
 
 use super::{
     Activity, Assignment, Fetch, JobId, Orders, Report, Step, WorkId, WorkerId, WorkerInfo,
@@ -54,8 +54,8 @@ pub struct Worker {
     work: BTreeMap<WorkId, Activity>,
     waiting: BTreeMap<WorkId, Waiting>,
     /// The jobs that have files here, each with its fetched segments.
-    jobs: BTreeMap<JobId, BTreeSet<Fetch>>,
-    addresses: BTreeMap<WorkerId, String>,
+    jobs: SmallMap<JobId, BTreeSet<Fetch>>,
+    addresses: SmallMap<WorkerId, String>,
     /// The fetches to start, each with its holder. Those that a reduce waits for come first.
     queue: VecDeque<(Fetch, WorkerId)>,
     in_flight: BTreeMap<Fetch, WorkerId>,
@@ -73,8 +73,8 @@ impl Worker {
             info,
             work: BTreeMap::new(),
             waiting: BTreeMap::new(),
-            jobs: BTreeMap::new(),
-            addresses: BTreeMap::new(),
+            jobs: SmallMap::new(),
+            addresses: SmallMap::new(),
             queue: VecDeque::new(),
             in_flight: BTreeMap::new(),
             batches: BTreeSet::new(),
@@ -144,7 +144,7 @@ impl Worker {
             }
             self.has_news = true;
         }
-        let ended = self.jobs.extract_if(.., |job, _| !orders.jobs.contains(job));
+        let ended = self.jobs.extract_if(|job, _| !orders.jobs.contains(job));
         self.effects.extend(ended.map(|(job, _)| Effect::Discard(job)));
         if self.jobs.is_empty() {
             self.addresses.clear();

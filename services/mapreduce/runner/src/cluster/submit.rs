@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_fs_client::disks::is_disk;
 use synod_fs_client::{Error, Layout, Path, Server};
 use synod_mapreduce_client::Outcome;
@@ -246,7 +246,7 @@ fn locate(folder: &Folder, plan: &Plan, splits: &mut [Split]) -> io::Result<()> 
 
 /// Translates a chunk's holders into the locations of workers. A disk of a storage node is local to
 /// the members on its host, and to the other workers there.
-fn hosts(holders: &[NodeId], servers: &BTreeMap<NodeId, Server>) -> Vec<NodeId> {
+fn hosts(holders: &[NodeId], servers: &SmallMap<NodeId, Server>) -> Vec<NodeId> {
     let mut hosts = Vec::new();
     for holder in holders {
         let Some(disk) = servers.get(holder).filter(|_| is_disk(*holder)) else {
@@ -270,7 +270,7 @@ mod tests {
     #[test]
     fn a_disk_is_local_to_the_members_and_the_workers_on_its_host() {
         let addresses = [(1, "a:1"), (2, "b:1"), (1_000_001, "b:2"), (1_000_002, "c:2")];
-        let servers = BTreeMap::from(addresses.map(|(id, address)| {
+        let servers = SmallMap::from(addresses.map(|(id, address)| {
             let (address, rack) = (address.into(), String::new());
             (NodeId(id), Server { address, rack, is_up: true, is_full: false, is_alone: false })
         }));

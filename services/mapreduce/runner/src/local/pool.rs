@@ -1,6 +1,5 @@
 //! The pool of worker processes. Dead workers are reaped and replaced.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -11,7 +10,7 @@ use std::sync::mpsc::Sender;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use synod_engine::{Engine, NodeId};
+use synod_engine::{Engine, NodeId, SmallMap};
 use synod_io::process::{BlockingGroup, Signal, describe_exit};
 use synod_mapreduce_client::step::TIMEOUT_EXIT_CODE;
 use synod_mapreduce_core::{Failure, Message, Node, View};
@@ -42,14 +41,14 @@ struct Process {
 pub(super) struct WorkerPool<'a> {
     plan: &'a Plan,
     events: Sender<WorkerEvent>,
-    processes: BTreeMap<NodeId, Process>,
+    processes: SmallMap<NodeId, Process>,
     started: u64,
     failed_starts: u32,
 }
 
 impl<'a> WorkerPool<'a> {
     pub(super) fn new(plan: &'a Plan, events: Sender<WorkerEvent>) -> Self {
-        Self { plan, events, processes: BTreeMap::new(), started: 0, failed_starts: 0 }
+        Self { plan, events, processes: SmallMap::new(), started: 0, failed_starts: 0 }
     }
 
     /// Starts workers until the pool has its target size.

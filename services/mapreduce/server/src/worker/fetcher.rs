@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use synod_engine::SmallMap;
 use synod_io::sync::lock;
 use synod_mapreduce_client::step::Scratch;
 use synod_mapreduce_core::Work;
@@ -40,7 +41,7 @@ pub(super) struct Fetcher {
     scratch: Scratch,
     reserve: DiskReserve,
     idle: Arc<Idle>,
-    stores: BTreeMap<JobId, Arc<Store>>,
+    stores: SmallMap<JobId, Arc<Store>>,
 }
 
 /// The fetched segments of one job.
@@ -65,7 +66,7 @@ impl<E: Into<io::Error>> From<E> for CopyError {
 
 impl Fetcher {
     pub(super) fn new(scratch: Scratch, reserve: DiskReserve) -> Self {
-        Self { scratch, reserve, idle: Arc::default(), stores: BTreeMap::new() }
+        Self { scratch, reserve, idle: Arc::default(), stores: SmallMap::new() }
     }
 
     /// For each source of a reduce, the range of its segment if that was fetched.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::Epoch;
-use synod_engine::Violation;
+use synod_engine::{SmallMap, Violation};
 use synod_mapreduce_core::cluster::{
     Answer, Duty, DutyInput, JobId, Jobs, Orders, Query, Report, Response, Step, WorkerId,
 };
@@ -114,7 +114,7 @@ pub(super) enum Down {
 #[derive(Default)]
 pub(super) struct Server {
     /// The latest call of each worker.
-    links: BTreeMap<WorkerId, Caller>,
+    links: SmallMap<WorkerId, Caller>,
     sent: u64,
 }
 

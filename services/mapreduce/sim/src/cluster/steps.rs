@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use synod_engine::{Violation, ensure};
+use synod_engine::{SmallMap, Violation, ensure};
 use synod_mapreduce_core::cluster::{Assignment, Fetch, JobId, Jobs, Step, Submission, WorkerId};
 use synod_mapreduce_core::{Attempt, Counters, Failure, Output, Phase, Work};
 
@@ -18,7 +18,7 @@ pub(super) struct Files {
     /// The outputs of the last phase.
     outputs: BTreeMap<(JobId, Attempt), Vec<Record>>,
     /// The attempts of each published result.
-    published: BTreeMap<JobId, Vec<(Attempt, u64)>>,
+    published: SmallMap<JobId, Vec<(Attempt, u64)>>,
     /// The worker to which each attempt was given.
     owners: BTreeMap<(JobId, Attempt), WorkerId>,
     pub(super) mapped: BTreeSet<(JobId, u32)>,

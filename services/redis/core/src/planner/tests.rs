@@ -1,12 +1,11 @@
 //! The planner against hosts that do at once what the map asks of them.
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use synod_consensus::{Index, StateMachine};
-use synod_engine::{Instant, NodeId};
+use synod_engine::{Instant, NodeId, SmallMap, SmallSet};
 
 use super::{Members, Planner, PlannerConfig};
 use crate::{CopyStatus, HostStatus, Import, Map, Phase, ShardId};
@@ -17,10 +16,10 @@ struct Cluster {
     members: Members,
     now: Instant,
     /// The settings of the hosts that are up.
-    up: BTreeMap<NodeId, HostStatus>,
+    up: SmallMap<NodeId, HostStatus>,
     /// Hosts that report the version of the first map.
-    stale: BTreeSet<NodeId>,
-    primaries: BTreeMap<ShardId, (NodeId, u64)>,
+    stale: SmallSet<NodeId>,
+    primaries: SmallMap<ShardId, (NodeId, u64)>,
 }
 
 impl Cluster {
@@ -109,7 +108,7 @@ fn slots_and_copies_even_out_as_nodes_come_and_go() {
     assert_eq!(cluster.copies(), [[1, 2], [2, 3], [3, 4], [4, 1]]);
     cluster.drain(2);
     cluster.run(10);
-    assert_eq!(BTreeSet::from_iter(cluster.slots()), [5461, 5462].into());
+    assert_eq!(SmallSet::from_iter(cluster.slots()), [5461, 5462].into());
     assert_eq!(cluster.copies(), [[1, 3], [3, 4], [4, 1]]);
 }
 

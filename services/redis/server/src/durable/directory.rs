@@ -6,13 +6,12 @@
 
 mod exchange;
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use synod_consensus::{Index, Member, MemberRole, Peer, Role};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_error::ErrorMessage;
 use synod_io::sync::lock;
 use tokio::sync::{Notify, watch};
@@ -127,9 +126,9 @@ pub(super) struct Directory {
     /// Ends the pause before the next exchange.
     wants_view: Notify,
     /// The cards outlive a leader, so that the next one can still list a dead node.
-    cards: Mutex<BTreeMap<NodeId, Card>>,
+    cards: Mutex<SmallMap<NodeId, Card>>,
     /// For each follower, an index that it has to reach, and the time when that was the leader's last.
-    marks: Mutex<BTreeMap<NodeId, (Index, Instant)>>,
+    marks: Mutex<SmallMap<NodeId, (Index, Instant)>>,
     /// Held by the leader while it hands over at a client's request.
     handover: tokio::sync::Mutex<()>,
 }

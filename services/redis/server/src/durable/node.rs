@@ -11,13 +11,13 @@
 mod absence;
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::{Duration, Instant};
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_error::ErrorMessage;
 use synod_io::panic::tolerate;
 use synod_io::random;
@@ -115,7 +115,7 @@ pub(super) struct Inner {
     waiting: HashMap<u64, oneshot::Sender<Answer>>,
     /// The connections that wait for this node to catch up before they read.
     pub readers: HashMap<u64, oneshot::Sender<bool>>,
-    pub links: BTreeMap<LinkId, Outbox>,
+    pub links: SmallMap<LinkId, Outbox>,
     outputs: Vec<Output>,
     /// The memory of the leader's batches, and of the links' unsent frames.
     charge: Option<Charge>,
@@ -159,7 +159,7 @@ impl Node {
             server,
             waiting: HashMap::new(),
             readers: HashMap::new(),
-            links: BTreeMap::new(),
+            links: SmallMap::new(),
             outputs: Vec::new(),
             charge: None,
             is_closed: false,

@@ -1,9 +1,8 @@
 //! Remembers how the cache's state developed: for readiness, for health findings and for the log.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use synod_engine::Instant;
+use synod_engine::{Instant, SmallMap, SmallSet};
 use synod_redis_core::{Picture, ShardId, Survey};
 
 /// Time without progress after which a starting node is ready although the cache is not.
@@ -33,10 +32,10 @@ pub(super) struct History {
     pub has_started: bool,
     /// The number of keys that full copies have brought so far, and the time of its last change.
     progress: Option<(u64, Instant)>,
-    troubles: BTreeMap<(ShardId, Trouble), Instant>,
+    troubles: SmallMap<(ShardId, Trouble), Instant>,
     /// The epoch and the time of each shard's latest loss.
-    losses: BTreeMap<(ShardId, Lost), (u64, Instant)>,
-    logged: BTreeSet<String>,
+    losses: SmallMap<(ShardId, Lost), (u64, Instant)>,
+    logged: SmallSet<String>,
 }
 
 impl History {
@@ -103,7 +102,7 @@ impl History {
     /// Logs the lines that were not true at the last call.
     fn log(&mut self, picture: &Picture, safe: Option<bool>) {
         let map = &picture.map;
-        let (mut notes, mut warnings) = (BTreeSet::new(), BTreeSet::new());
+        let (mut notes, mut warnings) = (SmallSet::new(), SmallSet::new());
         for (id, shard) in &map.shards {
             let (slots, nodes) =
                 (map.slot_count(*id), Vec::from_iter(shard.copies.iter().map(|node| node.0)));

@@ -1,10 +1,10 @@
 //! Delivers requests to their hosts in rounds, until each has a reply or its time is over.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_io::sync::lock;
 use synod_redis_core::Picture;
 use tokio::net::TcpStream;
@@ -212,7 +212,7 @@ impl Proxy {
         if layout.is_some_and(|layout| layout != gather::layout(&picture)) {
             return;
         }
-        let mut queues: BTreeMap<NodeId, Vec<&mut Request>> = BTreeMap::new();
+        let mut queues: SmallMap<NodeId, Vec<&mut Request>> = SmallMap::new();
         for request in requests.iter_mut().filter(|request| request.reply.is_none()) {
             if let Some(node) = request.target.host(&picture) {
                 queues.entry(node).or_default().push(request);

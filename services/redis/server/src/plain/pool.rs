@@ -2,7 +2,7 @@
 //!
 //! Links arrive at the peer port, so they do not count against a host's limit on clients.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::io;
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, ThreadId};
 use std::time::{Duration, Instant};
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_http::Origin;
 use synod_io::sync::lock;
 use synod_net::{Port, PortProtocol};
@@ -46,7 +46,7 @@ pub(crate) struct Pool {
     idle: Mutex<HashMap<(ThreadId, NodeId), Vec<Link>>>,
     last_serial: AtomicU64,
     /// The reason why the last attempt to reach a host has failed.
-    failures: Mutex<BTreeMap<NodeId, (Instant, String)>>,
+    failures: Mutex<SmallMap<NodeId, (Instant, String)>>,
 }
 
 impl Pool {

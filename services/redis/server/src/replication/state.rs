@@ -1,9 +1,8 @@
 //! The replication state of one copy. It is kept under the shard's lock, beside the keys.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use synod_engine::{Instant, NodeId};
+use synod_engine::{Instant, NodeId, SmallMap};
 use synod_redis_core::replication::{History, Position, Primary, Replica, Settings};
 use synod_redis_core::{Move, Phase, SLOTS};
 use tokio::sync::Notify;
@@ -88,7 +87,7 @@ pub(crate) struct ShardReplication {
     pub(super) swept_version: u64,
 
     /// The number of the current link to each replica. An older link must end.
-    pub(super) links: BTreeMap<NodeId, u64>,
+    pub(super) links: SmallMap<NodeId, u64>,
     pub(super) last_link: u64,
     /// Rises whenever the replicas should acknowledge at once.
     pub(super) ack_requests: u64,
@@ -120,7 +119,7 @@ impl ShardReplication {
             export: None,
             import: None,
             swept_version: 0,
-            links: BTreeMap::new(),
+            links: SmallMap::new(),
             last_link: 0,
             ack_requests: 0,
             ack_requested: Arc::default(),

@@ -3,11 +3,10 @@
 //! Each host that leads a shard appears as one primary, with the slots of all its shards. Replicas
 //! do not appear, because clients allow only one role for each address.
 
-use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::ops::RangeInclusive;
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_redis_core::Picture;
 use synod_redis_keyspace::{Keyspace, Reply, SLOTS, key_slot, parse_i64};
 
@@ -40,13 +39,13 @@ pub(super) fn node_name(node: NodeId) -> String {
 
 /// This host and those that serve slots. During an election a shard's slots stay with one of its
 /// copies, because clients reject a map with gaps. That host answers `CLUSTERDOWN` or `MOVED`.
-fn nodes(picture: &Picture) -> BTreeMap<NodeId, Node<'_>> {
+fn nodes(picture: &Picture) -> SmallMap<NodeId, Node<'_>> {
     let new = |id: NodeId| {
         let address = picture.map.hosts.get(&id).map_or("", |addresses| &addresses.cluster);
         let (host, port) = endpoint(address);
         Node { host, port, slots: Vec::new(), leaderless_slots: 0, epoch: 0 }
     };
-    let mut nodes = BTreeMap::new();
+    let mut nodes = SmallMap::new();
     nodes.insert(picture.me, new(picture.me));
     for range in &picture.map.ranges {
         let primary = picture.primary(range.shard).filter(|id| picture.map.hosts.contains_key(id));

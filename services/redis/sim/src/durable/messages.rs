@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_engines::Wired;
 use synod_redis_durable::{Answer, Channel, Commands, Work};
 
@@ -20,7 +20,7 @@ pub(super) const FIRST_MESSAGE: u64 = 1 << 32;
 pub(super) struct Messages {
     calls: u64,
     /// Each message has the time of its acknowledgement in nanoseconds, once there is one.
-    due: BTreeMap<NodeId, BTreeMap<u64, Option<u64>>>,
+    due: SmallMap<NodeId, BTreeMap<u64, Option<u64>>>,
 }
 
 impl Messages {

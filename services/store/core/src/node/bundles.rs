@@ -8,10 +8,9 @@
 #[cfg(test)]
 mod tests;
 
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use synod_engine::{Instant, NodeId};
+use synod_engine::{Instant, NodeId, SmallMap, SmallSet};
 
 use crate::{Address, Row};
 
@@ -48,11 +47,11 @@ struct Followers {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Bundles {
-    open: BTreeMap<Kind, Open>,
+    open: SmallMap<Kind, Open>,
     /// By owner and id.
-    awaited: BTreeMap<(NodeId, u64), Followers>,
+    awaited: SmallMap<(NodeId, u64), Followers>,
     /// The owners that get single rows until the next tick.
-    unready: BTreeSet<NodeId>,
+    unready: SmallSet<NodeId>,
 }
 
 impl Bundles {

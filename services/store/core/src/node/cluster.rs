@@ -4,14 +4,14 @@
 //! reachability.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use synod_engine::{Context, Engine, Instant, NodeId, Random, Token};
+use synod_engine::{Context, Engine, Instant, NodeId, Random, SmallMap, Token};
 
 use super::bundles::{Bundles, Kind};
 use super::lag::{Horizon, Lag, tolerated};
@@ -33,9 +33,9 @@ pub(super) struct Cluster {
     pub(super) up: Nodes,
     pub(super) writable: Nodes,
     /// The peers with an open link.
-    peers: BTreeMap<NodeId, Peer>,
+    peers: SmallMap<NodeId, Peer>,
     /// Kept while a link is closed.
-    lags: BTreeMap<NodeId, Lag>,
+    lags: SmallMap<NodeId, Lag>,
     pub(super) queue: Queue,
     pub(super) bundles: Bundles,
     pub(super) holdings: Option<Holdings>,
@@ -87,8 +87,8 @@ impl Cluster {
             layout: Arc::default(),
             up: Nodes::default(),
             writable: Nodes::default(),
-            peers: BTreeMap::new(),
-            lags: BTreeMap::new(),
+            peers: SmallMap::new(),
+            lags: SmallMap::new(),
             queue: Queue::default(),
             bundles: Bundles::default(),
             holdings: None,

@@ -6,11 +6,10 @@
 //! (local `List`, remote `Fetch`), and only the others are transferred (local `Merge`). Each range
 //! is visited once, so a pull ends despite concurrent writes.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use synod_engine::{Instant, NodeId};
+use synod_engine::{Instant, NodeId, SmallMap};
 use synod_gossip::tree::Span;
 
 use super::cluster::Cluster;
@@ -29,7 +28,7 @@ pub(super) struct Repair {
     /// epoch.
     pulled: Nodes,
     /// The gaps of the peers that were salvaged. Only a node with gaps asks for them.
-    gaps: BTreeMap<NodeId, Vec<Gap>>,
+    gaps: SmallMap<NodeId, Vec<Gap>>,
     /// The source of the last pull, and the time at which it ended.
     last: Option<(NodeId, Instant)>,
 }

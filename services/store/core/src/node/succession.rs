@@ -4,10 +4,9 @@
 //! Only reports made under the current ring count, and the log accepts one successor per ring. A
 //! deposed or poorly informed leader therefore does no harm.
 
-use alloc::collections::BTreeSet;
 use core::time::Duration;
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallSet};
 
 use super::cluster::Cluster;
 use crate::{Conflicts, DEFAULT_KEYSPACE, Keyspace, Members, Ring, Rules};
@@ -64,7 +63,7 @@ pub(super) fn next(cluster: &Cluster, members: &Members, age: Duration) -> Optio
     ring.record_lost_disks();
     ring.round += 1;
     ring.nodes = ring.next.clone();
-    ring.lost = BTreeSet::new();
+    ring.lost = SmallSet::new();
     ring.reserve_dropped_slots();
     Some(ring)
 }

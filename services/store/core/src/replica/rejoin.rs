@@ -3,7 +3,7 @@
 //! The rows become hints, which the handoff sends to their new owners before the round can end.
 //! Outside a recovery, deletions are forgotten within minutes, so the rows of a lost disk cannot be merged.
 
-use alloc::collections::BTreeMap;
+use synod_engine::SmallMap;
 
 use super::{Disk, Fault, Meta, Replica};
 use crate::{Address, Ring};
@@ -38,7 +38,7 @@ impl<D: Disk> Replica<D> {
     /// only copy of a row.
     pub(super) fn has_returned(&self, new: &Ring) -> bool {
         let Meta { node, incarnation, ring: old, held, .. } = &self.meta;
-        let is_named = |nodes: &BTreeMap<_, _>| nodes.get(node) == Some(incarnation);
+        let is_named = |nodes: &SmallMap<_, _>| nodes.get(node) == Some(incarnation);
 
         // A replica that was joining has no row of its own.
         let was_owner = is_named(&old.nodes) && !held.is_empty();

@@ -1,9 +1,9 @@
 //! The problems that `status`, `doctor` and `/metrics` show for the store.
 
-use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::time::Duration;
 
+use synod_engine::SmallSet;
 use synod_lifecycle::{ClusterState, Problem, Severity};
 use synod_store_core::{Layout, NodeView, View};
 
@@ -66,7 +66,7 @@ fn unavailable(view: &View, troubled: &[&NodeView], cluster: &ClusterState) -> O
         return None;
     }
     let layout = Layout::of(view.ring.clone());
-    let mut nodes = BTreeSet::from_iter(view.nodes.iter().map(|node| node.node));
+    let mut nodes = SmallSet::from_iter(view.nodes.iter().map(|node| node.node));
     nodes.retain(|node| missing.iter().all(|missing| missing.node != *node));
     let keyspaces = layout.keyspaces_without_quorum(&nodes);
     let mut problem = Problem::error(

@@ -1,5 +1,6 @@
 //! Tests of problems and departures, on views of three nodes.
 
+use synod_engine::SmallMap;
 use synod_lifecycle::{ClusterCommand, Problem, Severity};
 use synod_store_core::{Conflicts, DiskIncarnation, Holdings, Keyspace, Ring};
 
@@ -8,7 +9,7 @@ use crate::worker::Condition;
 
 /// Node 1's view, with the nodes in `down` down for 20 s.
 fn view(down: &[u64]) -> (View, History) {
-    let nodes = BTreeMap::from_iter((1..=3).map(|id| (NodeId(id), DiskIncarnation(id))));
+    let nodes = SmallMap::from_iter((1..=3).map(|id| (NodeId(id), DiskIncarnation(id))));
     let keyspaces = [("default", 3), ("single", 1)]
         .map(|(name, n)| Keyspace { name: name.into(), n, conflicts: Conflicts::Siblings })
         .into();

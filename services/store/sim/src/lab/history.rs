@@ -2,13 +2,13 @@
 //! was regular. The values are `v1`, `v2` and so on.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use serde_json::{Value, json};
 use synod_check::Return;
 use synod_check::regular::{Act, Input, Output, Recorded, check};
-use synod_engine::{NodeId, Token, Violation};
+use synod_engine::{NodeId, SmallSet, Token, Violation};
 use synod_error::{ErrorMessage, bail};
 use synod_sim::{ClientId, Entry, Outside, Workload};
 use synod_store_core::{Error, Event, Job, Message, Operation, Outcome, TimedAnswer};
@@ -35,7 +35,7 @@ struct Request {
     quorum: u8,
     call: Recorded,
     /// The nodes that had answered when the coordinator answered the client.
-    counted: BTreeSet<NodeId>,
+    counted: SmallSet<NodeId>,
     is_answered: bool,
     is_stale: bool,
     error: Option<Error>,

@@ -1,5 +1,6 @@
 //! Scenarios of weak deletions, full or slow disks, dropped keyspaces and recovery.
 
+use synod_engine::SmallSet;
 use synod_store_core::{Backlog, Layout, Members, RingChange};
 
 use super::*;
@@ -279,7 +280,7 @@ fn a_node_is_needed_by_the_keyspaces_that_may_have_a_write_nowhere_else() {
     scenario.change(RingChange::Create(keyspace));
     let layout = Layout::of(scenario.world.borrow().ring.clone());
     let [owners, _] = layout.locate("single", "k".into()).unwrap();
-    let mut up: BTreeSet<_> = (1..=3).map(NodeId).filter(|node| *node != owners[0]).collect();
+    let mut up: SmallSet<_> = (1..=3).map(NodeId).filter(|node| *node != owners[0]).collect();
     assert_eq!(layout.keyspaces_that_need(owners[0], &up), ["single"]);
     assert_eq!(layout.keyspaces_without_quorum(&up), ["single"]);
     up.pop_first();

@@ -84,7 +84,7 @@ pub struct Agents {
     changed: BTreeSet<AgentId>,
 }
 
-read_as_map!(Agents, views: AgentId => Arc<AgentView>);
+read_as_map!(Agents, views: BTreeMap<AgentId, Arc<AgentView>>);
 
 impl Agents {
     fn change(&mut self, id: &AgentId) -> &mut AgentView {

@@ -6,9 +6,11 @@
 //!    take over in the order of their subscriptions.
 //! 2. A framework without a scheduler has no standbys and no offers.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use core::mem::take;
+
+use synod_engine::SmallMap;
 
 use super::{InverseOffers, Offers};
 use crate::{FrameworkId, Link, Subscription};
@@ -51,10 +53,10 @@ pub(crate) enum Succession {
 /// The view of each framework, without the built-in one.
 #[derive(Clone, Debug, Default)]
 pub struct Frameworks {
-    views: BTreeMap<FrameworkId, Arc<FrameworkView>>,
+    views: SmallMap<FrameworkId, Arc<FrameworkView>>,
 }
 
-read_as_map!(Frameworks, views: FrameworkId => Arc<FrameworkView>);
+read_as_map!(Frameworks, views: SmallMap<FrameworkId, Arc<FrameworkView>>);
 
 impl Frameworks {
     fn change(&mut self, id: &FrameworkId) -> &mut FrameworkView {

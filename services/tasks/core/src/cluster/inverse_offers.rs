@@ -19,7 +19,7 @@ pub struct InverseOffers {
     latest: BTreeMap<AgentId, InverseOfferStatus>,
 }
 
-read_as_map!(InverseOffers, latest: AgentId => InverseOfferStatus);
+read_as_map!(InverseOffers, latest: BTreeMap<AgentId, InverseOfferStatus>);
 
 impl InverseOffers {
     /// Returns the outstanding offers that are no longer `needed`, or whose downtime is no longer the

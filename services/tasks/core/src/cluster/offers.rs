@@ -3,9 +3,11 @@
 //! Invariant: a framework gets no offer for a role that it has suppressed, none beyond
 //! `MAX_OFFERS`, and no second one while it is unresponsive. `Offers::add` asserts this.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+
+use synod_engine::SmallSet;
 
 use crate::{
     AgentId, AgentInfo, ExecutorId, FrameworkId, Obstacle, OfferId, Resources, Role, Unavailability,
@@ -36,7 +38,7 @@ pub struct Offer {
 pub struct Offers {
     outstanding: BTreeMap<OfferId, AgentId>,
     /// Roles for which the framework wants no offers.
-    suppressed: BTreeSet<Role>,
+    suppressed: SmallSet<Role>,
     /// Declined resources, each with the expiry time of the filter.
     filters: BTreeMap<(AgentId, Role), (u64, Resources)>,
     /// Whether the framework let an offer expire and has answered none since. If so, it is served
@@ -45,7 +47,7 @@ pub struct Offers {
     last_grant: u64,
 }
 
-read_as_map!(Offers, outstanding: OfferId => AgentId);
+read_as_map!(Offers, outstanding: BTreeMap<OfferId, AgentId>);
 
 /// Whether a call that names `roles` applies to `role`. An empty list means all roles.
 fn is_among(roles: &[Role], role: &Role) -> bool {

@@ -22,7 +22,7 @@ pub struct AgentTasks {
     healthy_since_ms: BTreeMap<TaskKey, u64>,
 }
 
-read_as_map!(AgentTasks, reports: TaskKey => Report);
+read_as_map!(AgentTasks, reports: BTreeMap<TaskKey, Report>);
 
 fn is_healthy_instance(report: &Report) -> bool {
     &*report.task.key.0 == BUILT_IN && report.is_healthy()

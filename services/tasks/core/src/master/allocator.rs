@@ -8,11 +8,13 @@
 //! 2. An agent is counted before each grant, so only free resources are granted.
 //! 3. Each app in `waiting` has an instance that waits.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::mem::take;
+
+use synod_engine::SmallMap;
 
 use super::context::Context;
 use crate::cluster::Downtimes;
@@ -26,7 +28,7 @@ use crate::{
 const CONTESTED_MS: u64 = 1_000;
 
 /// The instances of each app that need a task now.
-pub(super) type Waiting = BTreeMap<AppName, VecDeque<u32>>;
+pub(super) type Waiting = SmallMap<AppName, VecDeque<u32>>;
 
 /// A recipient of resources.
 enum Taker {
@@ -80,8 +82,8 @@ impl Allocator {
         };
         let mut agents = candidates.clone();
         let mut waiting = take(&mut self.waiting);
-        let mut spreads = BTreeMap::new();
-        let mut offers = BTreeMap::<_, Vec<_>>::new();
+        let mut spreads = SmallMap::new();
+        let mut offers = SmallMap::<_, Vec<_>>::new();
         while !agents.is_empty() {
             agents.sort_by_cached_key(|id| cx.cluster.agents[id].tasks.len());
             agents.retain(|agent| {
@@ -105,7 +107,7 @@ impl Allocator {
             });
         }
 
-        self.waiting.append(&mut waiting);
+        self.waiting.extend(waiting);
         // Each agent was counted after its last grant.
         cx.cluster.agents.take_changed();
         for (id, batch) in offers {
@@ -120,7 +122,7 @@ impl Allocator {
         cx: &Context,
         name: &AppName,
         waiting: &mut Waiting,
-        spreads: &mut BTreeMap<AppName, Spread>,
+        spreads: &mut SmallMap<AppName, Spread>,
         candidates: &[AgentId],
     ) -> Option<(u32, AgentId, Resources)> {
         let cluster = &cx.cluster;
@@ -269,8 +271,8 @@ fn next_taker(cluster: &Cluster, agent: &AgentId, waiting: &Waiting) -> Option<(
         .map(|(_, taker, resources)| (taker, resources))
 }
 
-fn affected_frameworks(cluster: &Cluster) -> BTreeMap<FrameworkId, Downtimes> {
-    let mut affected = BTreeMap::<_, Downtimes>::new();
+fn affected_frameworks(cluster: &Cluster) -> SmallMap<FrameworkId, Downtimes> {
+    let mut affected = SmallMap::<_, Downtimes>::new();
     if cluster.registry.maintenance.schedule.is_empty() {
         return affected;
     }

@@ -12,6 +12,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::mem::take;
 
+use synod_engine::{SmallMap, SmallSet};
+
 use super::context::Context;
 use crate::{
     AgentId, Cluster, Container, ContainerId, ExecutorKind, ExecutorSpec, FrameworkId, Launch,
@@ -45,8 +47,8 @@ pub(super) struct Tasks {
     /// knew of it.
     agents: BTreeSet<(TaskKey, AgentId)>,
     /// Frameworks that asked about all their tasks. However often they do, they are answered once in a tick.
-    asked_for_all: BTreeSet<FrameworkId>,
-    queries: BTreeMap<FrameworkId, BTreeMap<TaskId, Query>>,
+    asked_for_all: SmallSet<FrameworkId>,
+    queries: SmallMap<FrameworkId, BTreeMap<TaskId, Query>>,
 }
 
 impl Tasks {

@@ -4,11 +4,10 @@
 //! key, which comes from the channel's TLS session. A recorded heartbeat therefore cannot keep a
 //! dead peer alive.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use ring::hmac;
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use tokio::net::UdpSocket;
 
 use crate::wire::Connection;
@@ -19,7 +18,7 @@ const DATAGRAM_BYTES: usize = COUNTER_BYTES + 32;
 pub(super) struct Heartbeats {
     socket: UdpSocket,
     own: NodeId,
-    peers: BTreeMap<NodeId, Peer>,
+    peers: SmallMap<NodeId, Peer>,
 }
 
 struct Peer {
@@ -61,7 +60,7 @@ impl Direction {
 
 impl Heartbeats {
     pub(super) fn new(socket: UdpSocket, own: NodeId) -> Self {
-        Self { socket, own, peers: BTreeMap::new() }
+        Self { socket, own, peers: SmallMap::new() }
     }
 
     /// Begins to exchange heartbeats with the peer at the other end of a logging channel.

@@ -1,6 +1,5 @@
 //! The start of a replica's process: it joins its machine, and opens its sockets.
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io;
 use std::net::SocketAddr;
@@ -8,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_engine::{Engine, NodeId, Without};
+use synod_engine::{Engine, NodeId, SmallMap, Without};
 use synod_io::driver::Driver;
 use synod_vm_core::{ArbiterFault, Vm};
 use tokio::net::{TcpListener, UdpSocket};
@@ -128,7 +127,7 @@ pub async fn serve(ticket: &Ticket, place: Place, interface: Option<&str>) -> Re
         recorder: None,
         old_logs: OldLogs::Unknown,
         chosen_log: None,
-        log_readers: BTreeMap::new(),
+        log_readers: SmallMap::new(),
         end: None,
     };
 

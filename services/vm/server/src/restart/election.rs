@@ -1,8 +1,6 @@
 //! The relay's choice of the replica that restarts the guest.
 
-use std::collections::BTreeMap;
-
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 
 use super::choice::{Evidence, Summary};
 use super::{Options, stale};
@@ -20,7 +18,7 @@ pub(crate) struct Election {
     must_rewind: bool,
     /// Whether the machine runs on one host, so that the first report is the only one.
     is_local: bool,
-    logs: BTreeMap<NodeId, Vec<Summary>>,
+    logs: SmallMap<NodeId, Vec<Summary>>,
     /// Rounds since the last replica first reported.
     quiet_rounds: u32,
     /// The objection that was last printed.
@@ -31,7 +29,7 @@ pub(crate) struct Election {
 
 impl Election {
     pub(super) fn new(name: String, evidence: Evidence, options: &Options, is_local: bool) -> Self {
-        let (logs, quiet_rounds) = (BTreeMap::new(), 0);
+        let (logs, quiet_rounds) = (SmallMap::new(), 0);
         Self {
             name,
             evidence,

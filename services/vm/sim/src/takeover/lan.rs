@@ -1,10 +1,9 @@
 //! The guest's network: clients that check every byte, and a switch that loses and reorders frames.
 
-use std::collections::BTreeMap;
 use std::mem;
 use std::time::Duration;
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 use synod_error::{ErrorMessage, bail, message};
 use synod_sim::Rng;
 use synod_vm_core::tcp::{Config, Frame, Socket, Station};
@@ -96,7 +95,7 @@ pub(super) struct Lan {
     /// The replica that last sent a frame. The switch sends the clients' frames there.
     learned: Option<NodeId>,
     in_flight: Vec<Vec<u8>>,
-    inboxes: BTreeMap<NodeId, Vec<Vec<u8>>>,
+    inboxes: SmallMap<NodeId, Vec<Vec<u8>>>,
 }
 
 impl Lan {

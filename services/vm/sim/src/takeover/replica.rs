@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_engine::{Input, NodeId, TaskId, Token, Without};
+use synod_engine::{Input, NodeId, SmallMap, TaskId, Token, Without};
 use synod_sim::{App, Caller};
 use synod_vm_core::tcp::{self, Broken, Endpoint, Frame, Socket};
 use synod_vm_core::{Buffer, Done, Entry, Event, Order, Request, Served, StreamId, Task, Time, Vm};
@@ -32,7 +32,7 @@ pub(super) struct Shared {
     pub(super) rules: Without,
     pub(super) takes_snapshots: bool,
     pub(super) lan: Lan,
-    pub(super) guests: BTreeMap<NodeId, Echo>,
+    pub(super) guests: SmallMap<NodeId, Echo>,
     /// The arbiter's state: the winner of each epoch.
     pub(super) winners: BTreeMap<u64, NodeId>,
     pub(super) has_started: bool,

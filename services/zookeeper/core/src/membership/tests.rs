@@ -9,6 +9,8 @@ use core::hash::{Hash, Hasher};
 
 use synod_engine::Without;
 
+use alloc::collections::BTreeSet;
+
 use super::*;
 
 const SEAT_ONCE: &str = "a seat goes to one disk";

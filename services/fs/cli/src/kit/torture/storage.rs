@@ -212,7 +212,7 @@ impl Storage {
         let mut servers = client.space().await.map_err(ErrorMessage::new)?.servers;
         let disks: Vec<Disk> = lock(&self.disks).values().flatten().cloned().collect();
         let fills = disks.iter().map(|disk| {
-            let found = disk.id().and_then(|id| servers.remove_entry(&NodeId(id)));
+            let found = disk.id().and_then(|id| Some((NodeId(id), servers.remove(&NodeId(id))?)));
             let (id, found) = found
                 .filter(|(_, found)| found.server.is_up && found.state == DiskState::Active)
                 .ok_or_else(|| format!("the disk {} is not up", disk.dir.display()))?;

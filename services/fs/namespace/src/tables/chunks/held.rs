@@ -1,10 +1,8 @@
 //! The index from servers to the chunks that they hold.
 
-use alloc::collections::BTreeMap;
-
 use imbl::OrdSet;
 use serde::{Deserialize, Serialize};
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap};
 
 use super::Stored;
 use crate::chunks::Handle;
@@ -24,7 +22,7 @@ pub struct Load {
 #[derive(Clone, Default)]
 pub(crate) struct Held {
     chunks: OrdSet<(NodeId, Handle)>,
-    loads: BTreeMap<NodeId, Load>,
+    loads: SmallMap<NodeId, Load>,
 }
 
 impl Held {

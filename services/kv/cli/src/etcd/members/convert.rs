@@ -3,7 +3,6 @@
 //! Members that are known to have the same data start with it at once. The members of a cluster
 //! that has run start empty, and agree on the data afterwards: see [`prepare_adoption`].
 
-use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,7 +11,7 @@ use synod_cluster::config::LimitSettings;
 use synod_cluster::directory::MEMBER_NODE_DIR;
 use synod_codec::Hash;
 use synod_consensus::{Epoch, Index, Membership, StateMachine};
-use synod_engine::{ClusterId, NodeId};
+use synod_engine::{SmallMap, ClusterId, NodeId};
 use synod_engines::EngineName;
 use synod_error::{ErrorMessage, bail};
 use synod_kv_core::Store;
@@ -161,7 +160,7 @@ impl Members {
         let config = NodeConfig {
             limits: LimitSettings::default().runtime(),
             engine: engine.written(),
-            ..NodeConfig::new(node, cluster, &dir, nowhere, BTreeMap::new())
+            ..NodeConfig::new(node, cluster, &dir, nowhere, SmallMap::new())
         };
 
         let states = [

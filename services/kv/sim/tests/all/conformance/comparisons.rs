@@ -4,12 +4,11 @@
 //! The nodes decide with [`synod_replica::comparison`], as servers do.
 
 use std::cell::RefMut;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::Index;
-use synod_engine::{NodeId, Random, Without};
+use synod_engine::{NodeId, Random, SmallMap, Without};
 use synod_engines::settings::LogSettings;
 use synod_engines::{Raft, Wired};
 use synod_replica::comparison::{Agreement, RULES, Report, Standing, judge};
@@ -41,7 +40,7 @@ struct Node {
 
 struct Run<L: Wired> {
     logs: Stage<L>,
-    nodes: BTreeMap<NodeId, Node>,
+    nodes: SmallMap<NodeId, Node>,
     /// The last value that all nodes have had. No comparison can find a fault in it.
     right: Bytes,
     leader: NodeId,
@@ -148,7 +147,7 @@ impl<L: Wired<Rules = Without>> Run<L> {
             is_copy: *is_copy,
         };
         let reports =
-            BTreeMap::from_iter(self.up().into_iter().map(|id| (id, report(&self.nodes[&id]))));
+            SmallMap::from_iter(self.up().into_iter().map(|id| (id, report(&self.nodes[&id]))));
 
         for id in self.up() {
             let node = self.nodes.get_mut(&id).unwrap();

@@ -4,11 +4,10 @@
 //! The nodes decide with [`synod_founding`], as servers do. Their logs reach each other only over the
 //! links that it allows, and every node gets writes from the start.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use synod_consensus::Outcome;
-use synod_engine::{FoundingId, NodeId, Random, Without};
+use synod_engine::{FoundingId, NodeId, Random, SmallMap, SmallSet, Without};
 use synod_engines::Wired;
 use synod_engines::settings::LogSettings;
 use synod_founding::{
@@ -35,18 +34,18 @@ struct Node {
     founder: Founder<Without>,
     request: Request,
     unasked: Vec<NodeId>,
-    answers: BTreeMap<NodeId, Answer>,
+    answers: SmallMap<NodeId, Answer>,
 }
 
 struct Run<L: Wired> {
     logs: stage::Stage<L>,
     ids: Vec<NodeId>,
-    nodes: BTreeMap<NodeId, Node>,
+    nodes: SmallMap<NodeId, Node>,
     /// The nodes that have links.
-    linked: BTreeSet<NodeId>,
-    emptied: BTreeSet<NodeId>,
+    linked: SmallSet<NodeId>,
+    emptied: SmallSet<NodeId>,
     /// The nodes that were told to found a cluster.
-    requested: BTreeSet<NodeId>,
+    requested: SmallSet<NodeId>,
     chosen: Option<FoundingId>,
     writes: Vec<Ticket>,
     loss_ppm: u32,
@@ -61,9 +60,9 @@ fn run<L: Wired<Rules = Without>>(seed: u64, rules: Without) -> Result<(), Viola
     let mut run = Run {
         logs,
         ids: ids.clone(),
-        nodes: BTreeMap::new(),
-        linked: BTreeSet::new(),
-        emptied: BTreeSet::new(),
+        nodes: SmallMap::new(),
+        linked: SmallSet::new(),
+        emptied: SmallSet::new(),
         // Several proposers compete, as after a restore.
         requested: ids
             .iter()
@@ -113,7 +112,7 @@ impl<L: Wired<Rules = Without>> Run<L> {
         let mut founder = Founder::new(state, self.rules);
         founder.is_requested = self.requested.contains(&id);
         let unasked = self.ids.clone();
-        let node = Node { founder, request: Request::Survey, unasked, answers: BTreeMap::new() };
+        let node = Node { founder, request: Request::Survey, unasked, answers: SmallMap::new() };
         self.nodes.insert(id, node);
     }
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use synod_consensus::{
     Contact, Index, Outcome, ReplicatedLog, RestoreError, Role, StateMachine, Status,
 };
-use synod_engine::{NodeId, Without};
+use synod_engine::{NodeId, SmallMap, Without};
 use synod_engines::Wired;
 use synod_engines::settings::LogSettings;
 use synod_harness::sim::newborn;
@@ -67,7 +67,7 @@ pub(crate) struct Asker {
     waiting: Vec<(Ticket, NodeId, Call<()>)>,
     asked: BTreeMap<u64, Ticket>,
     answers: BTreeMap<Ticket, Reply>,
-    contacts: BTreeMap<NodeId, Contact>,
+    contacts: SmallMap<NodeId, Contact>,
 }
 
 impl<L: ReplicatedLog> Workload<L, Replica<Lines>> for Asker {

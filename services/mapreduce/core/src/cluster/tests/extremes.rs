@@ -1,8 +1,8 @@
 //! Submissions with extreme arguments, and workers that report extreme results.
 
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use synod_engine::SmallMap;
 use synod_extremes::{Extremes, Leader, Unconfirmed};
 
 use crate::Output;
@@ -50,7 +50,7 @@ fn no_command_report_or_query_panics() {
     synod_extremes::run(200, &["a", "b", "/c"], |extremes| {
         let mut master = Master::new(Jobs::default());
         start(&mut master);
-        let mut work = BTreeMap::<WorkerId, Vec<WorkId>>::new();
+        let mut work = SmallMap::<WorkerId, Vec<WorkId>>::new();
         let infos = [1, 2].map(|id| WorkerInfo { id: WorkerId(id), ..extremes.value() });
         for _ in 0..300 {
             if extremes.one_in(5) {

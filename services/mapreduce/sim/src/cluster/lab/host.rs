@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::{Batch, Epoch, Index, Payload};
-use synod_engine::{Class, Instant, Message, NodeId, TaskId, Token, Violation, Without};
+use synod_engine::{Class, Instant, Message, NodeId, SmallMap, TaskId, Token, Violation, Without};
 use synod_mapreduce_core::cluster::{
     Activity, Answer, Assignment, Command, DutyInput, Effect, FetchError, Grant, JobId, Jobs,
     Orders, Query, Report, Stage, Step, StepId, Submission, Worker, WorkerId, WorkerInfo,
@@ -151,7 +151,7 @@ enum Role {
 struct Coordinator {
     outbox: Outbox<(WorkerId, Result<Orders, Violation>)>,
     /// The node of each worker that has reported.
-    nodes: BTreeMap<WorkerId, NodeId>,
+    nodes: SmallMap<WorkerId, NodeId>,
     /// The time of the alarm that is set for the duties' next timer.
     alarm_at: Option<Instant>,
     /// The tag of that alarm. Alarms with other tags are obsolete.

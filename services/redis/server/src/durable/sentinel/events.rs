@@ -1,8 +1,8 @@
 //! Sentinel's events, which each node derives from its own view and sends to its own subscribers.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use synod_engine::SmallMap;
 use synod_io::sync::lock;
 use synod_redis_durable::Channel;
 
@@ -20,7 +20,7 @@ struct Announced {
     master: Option<String>,
     is_master_down: bool,
     /// Whether each replica and sentinel is up, by the start of its events: kind, name and address.
-    instances: BTreeMap<String, bool>,
+    instances: SmallMap<String, bool>,
 }
 
 fn spaced(address: &str) -> String {
@@ -28,7 +28,7 @@ fn spaced(address: &str) -> String {
     format!("{host} {port}")
 }
 
-fn instances(own: &Node, view: &View) -> BTreeMap<String, bool> {
+fn instances(own: &Node, view: &View) -> SmallMap<String, bool> {
     let replicas = view.replicas().map(|(follower, card)| {
         (format!("slave {} {}", card.address, spaced(&card.address)), follower.is_up())
     });
@@ -45,7 +45,7 @@ impl Announced {
         Vec::from_iter(master.map(|master| ("+sdown", format!("master {name} {master}"))))
     }
 
-    fn update(&mut self, name: &str, master: &str, now: BTreeMap<String, bool>) -> Vec<Event> {
+    fn update(&mut self, name: &str, master: &str, now: SmallMap<String, bool>) -> Vec<Event> {
         let mut events = Vec::new();
         let was_down = std::mem::take(&mut self.is_master_down);
         let old = self.master.replace(master.into());

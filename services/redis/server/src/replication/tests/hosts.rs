@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use synod_election::failover::hosted::{Assignment, CopyReport, Role};
-use synod_engine::{Instant, NodeId};
+use synod_engine::{Instant, NodeId, SmallMap};
 use synod_http::Security;
 use synod_net::{Arrival, Port};
 use synod_redis_client::{Connection, encode};
@@ -29,7 +29,7 @@ pub(super) struct Hosts {
     hosts: Vec<(Arc<Host>, watch::Sender<Arc<Picture>>)>,
     pub(super) map: Map,
     /// The assignment of each shard's primary. The other copies follow it.
-    pub(super) terms: BTreeMap<ShardId, Assignment>,
+    pub(super) terms: SmallMap<ShardId, Assignment>,
     /// A host whose copies neither lead nor follow.
     pub(super) idle: Option<usize>,
 }
@@ -123,7 +123,7 @@ impl Hosts {
     ) -> Self {
         let ranges = vec![SlotRange { slots: 0..SLOTS, shard: FIRST }];
         let map = Map { safe, ranges, ..Map::default() };
-        let mut hosts = Self { hosts: Vec::new(), map, terms: BTreeMap::new(), idle: None };
+        let mut hosts = Self { hosts: Vec::new(), map, terms: SmallMap::new(), idle: None };
         for index in 0..count {
             let (host, pictures, addresses) = start_host(node(index), replica_timeout_ms).await;
             hosts.hosts.push((host, pictures));

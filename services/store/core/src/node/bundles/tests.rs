@@ -5,7 +5,9 @@ use alloc::sync::Arc;
 use alloc::{format, vec};
 
 use bytes::Bytes;
-use synod_engine::{Context, Effect, Engine, Input, LinkState, Random, TaskId, To, Token};
+use synod_engine::{
+    Context, Effect, Engine, Input, LinkState, Random, SmallMap, TaskId, To, Token,
+};
 
 use super::*;
 use crate::job::Stage;
@@ -35,7 +37,7 @@ fn holdings(node: u64) -> Holdings {
 
 impl Coordinator {
     fn new() -> Self {
-        let nodes = BTreeMap::from([1, 2].map(|node| (NodeId(node), DiskIncarnation(node))));
+        let nodes = SmallMap::from([1, 2].map(|node| (NodeId(node), DiskIncarnation(node))));
         let keyspace =
             Keyspace { name: DEFAULT_KEYSPACE.into(), n: 2, conflicts: Conflicts::Siblings };
         let ring = Ring {

@@ -3,7 +3,7 @@
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 
-use synod_engine::NodeId;
+use synod_engine::{NodeId, SmallMap, SmallSet};
 
 use super::*;
 use crate::row::Content;
@@ -41,8 +41,8 @@ impl Disk for Journaled {
 }
 
 fn layout(round: u64, lost: &[u64]) -> Arc<Layout> {
-    let nodes = BTreeMap::from_iter((1..=3).map(|id| (NodeId(id), DiskIncarnation(id))));
-    let lost = BTreeSet::from_iter(lost.iter().copied().map(NodeId));
+    let nodes = SmallMap::from_iter((1..=3).map(|id| (NodeId(id), DiskIncarnation(id))));
+    let lost = SmallSet::from_iter(lost.iter().copied().map(NodeId));
     let mut next = nodes.clone();
     next.extend(lost.iter().map(|node| (*node, FRESH)));
     let keyspaces = [Keyspace { name: "k".into(), n: 3, conflicts: Conflicts::Siblings }].into();

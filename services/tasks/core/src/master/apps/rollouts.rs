@@ -6,9 +6,10 @@
 //!    of this master.
 //! 2. Only apps in the registry have a time of progress.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
+
+use synod_engine::SmallMap;
 
 use crate::app::{OVERDUE, Phase};
 use crate::deployment::Deployment;
@@ -34,7 +35,7 @@ pub(super) enum Outcome {
 #[derive(Default)]
 pub(super) struct Rollouts {
     /// The time of the last progress of each app's update.
-    progress_ms: BTreeMap<AppName, u64>,
+    progress_ms: SmallMap<AppName, u64>,
 }
 
 impl Rollouts {
