@@ -15,11 +15,9 @@ use synod_wal::{Entry, Kind, Log, OpenError, Options, Preparation};
 enum Edit {
     /// Overwrites bytes at `offset`, without extending the file.
     Write { file: u8, offset: u16, bytes: Vec<u8> },
-    /// Flips one bit.
     Flip { file: u8, offset: u16, bit: u8 },
     /// Truncates the file to `length` bytes.
     Cut { file: u8, length: u16 },
-    /// Deletes the file.
     Remove { file: u8 },
     /// Swaps the contents of two files.
     Swap { file: u8, other: u8 },

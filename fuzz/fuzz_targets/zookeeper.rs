@@ -19,7 +19,6 @@ use synod_zookeeper_server::files::{Directory, write_snapshot};
 
 const REQUESTS: u8 = 0;
 const FILES: u8 = 1;
-/// The size of a frame's length.
 const LENGTH_BYTES: usize = 4;
 /// The size of a snapshot's checksum, and of the slash after it.
 const SEAL_BYTES: usize = 13;

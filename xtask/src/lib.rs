@@ -49,7 +49,6 @@ pub fn root() -> PathBuf {
 }
 
 /// All findings in the repository at `root`.
-/// Fails with [`ReadError`] if the repository cannot be read.
 pub fn tidy(root: &Path) -> Result<Vec<Finding>, ReadError> {
     let repository = Repository::read(root)?;
     let checks = [

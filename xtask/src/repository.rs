@@ -21,17 +21,14 @@ pub struct Repository {
 
 /// A member of the workspace.
 pub struct Package {
-    /// The name in the manifest.
     pub name: String,
     /// The package's folder.
     pub home: String,
-    /// The dependencies in the manifest.
     pub dependencies: Vec<Dependency>,
     /// The root source files of the package's targets.
     pub roots: Vec<String>,
 }
 
-/// A dependency in a manifest.
 pub struct Dependency {
     /// The name of the package asked for.
     pub name: String,
@@ -65,7 +62,6 @@ impl fmt::Display for Finding {
     }
 }
 
-/// The repository could not be read.
 #[derive(Debug)]
 pub enum ReadError {
     /// A file or folder.
@@ -87,7 +83,6 @@ impl std::error::Error for ReadError {}
 
 impl Repository {
     /// Reads the repository at `root`, without what its `.gitignore` names.
-    /// Fails with [`ReadError`], naming the file.
     pub fn read(root: &Path) -> Result<Self, ReadError> {
         let root = root.canonicalize().map_err(|error| ReadError::File(root.into(), error))?;
         let ignored = fs::read_to_string(root.join(".gitignore")).unwrap_or_default();

@@ -15,7 +15,6 @@ pub enum Build {
 }
 
 impl Build {
-    /// The program's name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Protocols => "protocols",
@@ -35,14 +34,12 @@ impl Build {
 }
 
 /// The system whose demo `typed` names.
-/// Errors: as [`resolve`].
 pub fn find_demo(typed: &str) -> Result<&'static System, NameError> {
     let names = Vec::from_iter(SYSTEMS.iter().map(|system| system.name));
     let name = resolve(typed, &names, |system| Some(system.name))?;
     Ok(SYSTEMS.iter().find(|system| system.name == name).expect("the names come from the rows"))
 }
 
-/// The text that lists the demos of `command`.
 pub fn demo_list(command: &str) -> String {
     let rows = SYSTEMS.iter().map(|system| format!("  {:17}{}\n", system.name, system.title));
     format!(

@@ -43,7 +43,6 @@ pub(crate) struct Cluster<'a> {
     demo: &'a Demo,
     testbed: Testbed,
     network: Rc<Network>,
-    /// The flags of each node.
     flags: String,
 }
 
@@ -111,7 +110,6 @@ impl<'a> Cluster<'a> {
         self.testbed.nodes().collect()
     }
 
-    /// The ids of all nodes but one.
     pub(crate) fn others(&self, node: u64) -> Vec<u64> {
         self.ids().into_iter().filter(|other| *other != node).collect()
     }

@@ -31,7 +31,6 @@ const READING_TIME: Duration = Duration::from_secs(2);
 const WIDTH: usize = 100;
 const INDENT: &str = "   ";
 
-/// A running demo.
 pub(crate) struct Demo {
     name: &'static str,
     sandbox: Sandbox,
@@ -43,7 +42,6 @@ pub(crate) struct Demo {
     retained: RefCell<Vec<Box<dyn std::any::Any>>>,
 }
 
-/// The result of a command that has ended.
 #[derive(Debug)]
 pub(crate) struct Output {
     pub(crate) code: Option<i32>,

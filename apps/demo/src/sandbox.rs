@@ -29,7 +29,6 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Size at which the log of a kept process is emptied. An idle node logs some KiB each second.
 const MAX_KEPT_LOG_BYTES: u64 = 8 << 20;
 
-/// The folder of a demo's cluster, within the sandbox.
 pub(crate) const CLUSTER_DIR: &str = "cluster";
 
 pub(crate) struct Sandbox {

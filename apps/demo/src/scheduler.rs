@@ -23,7 +23,6 @@ const POLL_TIME: Duration = Duration::from_millis(20);
 /// A time that outlasts a demo, also with `--keep`.
 const YEAR_S: u64 = 365 * 86_400;
 
-/// The resources of a task or an offer.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Resources {
     pub(crate) cpus: f64,

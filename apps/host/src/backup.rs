@@ -10,7 +10,7 @@ use std::sync::Arc;
 use serde_json::{Map, Value};
 use synod_cluster::config::Node;
 use synod_consensus::{Epoch, Index, Membership};
-use synod_engine::{SmallMap, NodeId};
+use synod_engine::{NodeId, SmallMap};
 use synod_engines::{EngineName, Restorable, with_engine};
 use synod_hosted_logs::restore_founder;
 use synod_http::backup::Sources;
@@ -53,7 +53,6 @@ pub fn facts(frozen: &Frozen) -> Map<String, Value> {
 
 /// A service of a backup, read into memory.
 pub struct Loaded {
-    /// The service that this data belongs to.
     pub service: Service,
     /// The service's initial state in the new cluster.
     pub state: Frozen,
@@ -102,7 +101,6 @@ impl Loaded {
 /// The data of an etcd, in the form of a backup.
 #[non_exhaustive]
 pub struct Converted {
-    /// The description of the backup.
     pub manifest: Manifest,
     /// The state of each service of the manifest.
     pub states: Vec<Frozen>,
@@ -111,7 +109,6 @@ pub struct Converted {
 }
 
 /// Reads a snapshot file or a data directory of etcd itself.
-/// The error is a message for the operator.
 #[cfg(feature = "etcd")]
 pub fn convert_etcd(path: &Path) -> Result<Converted, String> {
     use synod_http::backup::WITHOUT_TLS;

@@ -40,7 +40,6 @@ impl Service {
         self.declaration.profile.requires
     }
 
-    /// Looks up a service by name.
     pub fn named(name: &str) -> Option<Self> {
         SERVICES.iter().copied().find(|service| service.name == name)
     }
@@ -77,7 +76,6 @@ impl Service {
     }
 
     /// Validates the service's configuration on the node with this file. Changes nothing.
-    /// The error is a message for the operator.
     pub fn check(&self, file: &Node) -> Result<(), String> {
         self.declaration.check(file)
     }
@@ -89,7 +87,6 @@ pub fn declare_services() {
 }
 
 /// Makes the data of every service in `dir` usable under the directory's new identity.
-/// The error is a message for the operator.
 pub fn adopt_identity(dir: &Path, identity: &Identity) -> Result<(), String> {
     SERVICES.iter().try_for_each(|service| {
         let adopted =

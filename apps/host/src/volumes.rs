@@ -7,7 +7,6 @@ use synod_runtime::volumes::{VolumeFault, Volumes};
 
 use crate::Service;
 
-/// The volumes of the node in `dir`, with those of `services`.
 pub fn volumes_in(dir: &Path, services: &[Service]) -> Volumes {
     let declared = services.iter().flat_map(|service| {
         (service.declaration.volumes)(dir).into_iter().map(|volume| volume.used_by(service.name))
@@ -15,7 +14,6 @@ pub fn volumes_in(dir: &Path, services: &[Service]) -> Volumes {
     Volumes::new(dir, declared.collect())
 }
 
-/// The volumes of the node with this file.
 pub fn volumes_of(file: &Node) -> Volumes {
     // The check of the services reports an unknown one.
     volumes_in(&file.dir, &Service::hosted_by(file).unwrap_or_default())

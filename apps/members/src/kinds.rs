@@ -59,7 +59,6 @@ impl Kinds {
         }
     }
 
-    /// The groups as JSON.
     pub(crate) fn as_json(&self) -> Value {
         let groups = self.groups.iter().map(|(group, (service, log, is_on))| {
             json!({ "group": group.0, "service": service, "log": log.name(), "on": is_on })

@@ -29,7 +29,6 @@ struct Session {
     target: Target,
 }
 
-/// Runs the command.
 pub async fn run(MembersArgs { cluster: args, what }: MembersArgs) -> Result<Exit> {
     let json = args.json;
     let work = async {

@@ -22,7 +22,6 @@ use crate::args::RecoverArgs;
 const DATA_LOSS_WARNING: &str = "Log entries that are in none of the given directories are \
     permanently lost, even acknowledged ones.";
 
-/// Runs the command.
 pub fn run(args: &RecoverArgs) -> Result<Exit> {
     recover(args).map_err(|failure| failure.in_json(args.json))
 }

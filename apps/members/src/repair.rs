@@ -17,7 +17,6 @@ use crate::args::RepairArgs;
 use crate::kinds::Kinds;
 use crate::recover::stopped_node;
 
-/// Runs the command.
 pub fn run(args: &RepairArgs) -> Result<Exit> {
     repair(args).map_err(|failure| failure.in_json(args.json))
 }

@@ -39,7 +39,6 @@ const PURGE_INTERVAL: Duration = Duration::from_secs(1);
 const STEP_FILE: &str = "clock-steps";
 const STEP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The node's running groups.
 struct Groups {
     node: AnyNode,
     /// The group of the key-value store, which also has the members and the cluster's state.

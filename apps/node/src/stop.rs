@@ -12,14 +12,12 @@ use tokio::sync::Notify;
 
 use super::{Ending, damage, volumes};
 
-/// The reason for a graceful stop.
 pub(crate) enum StopCause {
     Signal(&'static str),
     Removed,
     Remounted,
 }
 
-/// Waits for a reason to stop.
 pub(crate) async fn cause(
     config: &Node,
     signal: impl Future<Output = Result<&'static str>>,

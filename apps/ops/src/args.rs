@@ -178,7 +178,6 @@ impl RestoreArgs {
         self.member.data_dir.is_some().then_some(&self.member)
     }
 
-    /// Whether the output is JSON.
     pub fn is_json(&self) -> bool {
         self.json
     }
@@ -193,7 +192,6 @@ impl RestoreArgs {
     }
 }
 
-/// The timeout for a node of `target`.
 pub(crate) fn node_timeout(target: &Target) -> Duration {
     Duration::from_millis(target.options.timeout_ms)
 }

@@ -11,7 +11,6 @@ use synod_io::file::{PRIVATE_MODE, Replacement};
 use crate::folder::{Summary, Writer};
 use crate::saved::{self, Saved};
 
-/// The open destination of a backup.
 pub(crate) enum Destination {
     /// A file that only its owner may read. It gets its name at the end, and is removed on failure.
     File(Replacement),

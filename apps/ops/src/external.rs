@@ -10,7 +10,6 @@ use synod_tls::Connector;
 use crate::args::node_timeout;
 use crate::survey::Survey;
 
-/// The copy of one service, with its item and byte counts.
 pub(crate) struct ServiceCopy {
     pub(crate) name: &'static str,
     data: ExternalData,

@@ -12,7 +12,6 @@ pub(crate) struct Finding {
     pub(crate) level: Level,
     /// The observed condition and its location.
     pub(crate) what: String,
-    /// The recommended action.
     pub(crate) advice: String,
     /// The affected service; `cluster` for a finding about nodes or their machines.
     pub(crate) service: String,
@@ -24,7 +23,6 @@ pub(crate) struct Finding {
     pub(crate) cause: Option<&'static str>,
 }
 
-/// The severity of a finding.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Level {
@@ -70,7 +68,6 @@ impl Finding {
     }
 }
 
-/// Prints the findings of the named check.
 pub(crate) fn show(check: &str, findings: &[Finding]) {
     if findings.is_empty() {
         outln!("ok       {check}");

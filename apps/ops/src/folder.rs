@@ -120,7 +120,6 @@ impl List {
     }
 }
 
-/// A backup in a folder.
 pub(crate) struct Backup {
     pub(crate) path: PathBuf,
     pub(crate) summary: Summary,

@@ -15,7 +15,6 @@ use crate::args::node_timeout;
 
 /// A host that is down must not delay a command that other nodes can serve.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum size of a node's page.
 const MAX_PAGE_BYTES: usize = 4 << 20;
 
 /// Sends a request to the node of `target` at `address`. Returns a response of any status.

@@ -44,7 +44,6 @@ pub use member::read_for_member;
 use saved::Purpose;
 pub use schedule::{BACKUP_TABLE, Backups};
 
-/// Runs the command.
 pub fn run(mut command: Command) -> Result<Exit> {
     // The choice is made once, since the folder may get a newer backup while the command runs.
     let purpose = match command {

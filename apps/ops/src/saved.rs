@@ -178,7 +178,6 @@ fn best<'a>(backups: &[&'a folder::Backup]) -> &'a folder::Backup {
     backups.iter().copied().find(|backup| backup.summary.is_complete()).unwrap_or(backups[0])
 }
 
-/// The manifest of the backup at `path`, if there is one.
 pub(crate) fn manifest(path: &Path) -> Option<Manifest> {
     Reader::open(path).ok()?.decoder.manifest().cloned()
 }
@@ -189,7 +188,6 @@ pub(crate) fn is_incomplete(path: &Path) -> bool {
         .is_ok_and(|mut reader| reader.end().is_ok() && !reader.decoder.missing().is_empty())
 }
 
-/// The origin of a file.
 #[derive(PartialEq, Eq)]
 enum Origin {
     Backup,

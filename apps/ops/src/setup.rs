@@ -39,7 +39,6 @@ use synod_service::commands::{Commands, Heading, Run};
 
 pub use connect::refresh_members;
 
-/// The declaration of the three commands.
 pub static COMMANDS: Commands = Commands::of::<Command>(&[
     Heading::Run.at(2, "init"),
     Heading::Run.at(4, "join"),

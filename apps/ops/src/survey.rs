@@ -130,7 +130,6 @@ impl Survey {
         }
     }
 
-    /// The status of the node with this id, if it has responded.
     pub(crate) fn node(&self, id: u64) -> Option<&Status> {
         self.nodes.iter().map(|node| &node.status).find(|status| status.node == id)
     }

@@ -31,7 +31,6 @@ const VERSION: &str = env!("SYNOD_VERSION");
 /// The text of `--version`. Scripts read its first line, so the features have a line of their own.
 const LONG_VERSION: &str = concat!(env!("SYNOD_VERSION"), "\nfeatures: ", env!("BUILT_FEATURES"));
 
-/// Runs the command line of this process.
 pub fn main() -> ExitCode {
     let code = run();
     synod_logging::finish();

@@ -8,7 +8,6 @@ use std::ffi::OsString;
 use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
 use synod_io::{duration, size};
 
-/// The unit in which a flag counts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Unit {
     Milliseconds,

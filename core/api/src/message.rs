@@ -44,27 +44,20 @@ pub enum Command {
         /// In milliseconds of replicated time; clamped to the store's bounds.
         lease_ms: u64,
     },
-    /// Keep the session open.
     KeepAlive {
-        /// The session to renew.
         session: SessionId,
         /// All answers to commands below this number have arrived; the store may forget them.
         answered_below: u64,
     },
     /// End the session; its commands are refused from now on.
-    Close {
-        /// The session to close.
-        session: SessionId,
-    },
+    Close { session: SessionId },
     /// Do `op` exactly once, however often this command is sent.
     Write {
-        /// The client's session.
         session: SessionId,
         /// The client's number for this command, from 1 on, the same in every retry.
         number: u64,
         /// The lowest number whose answer the client still waits for.
         answered_below: u64,
-        /// The operation to apply.
         op: Op,
     },
     /// Advance replicated time. The leader's host proposes this about once a second, with the
@@ -77,13 +70,11 @@ pub enum Command {
     Apply(mvcc::Write),
     /// Like [`Write`](Self::Write), with the same numbers, for a write of [`mvcc`].
     Once {
-        /// The client's session.
         session: SessionId,
         /// The client's number for this command, from 1 on, the same in every retry.
         number: u64,
         /// The lowest number whose answer the client still waits for.
         answered_below: u64,
-        /// The write to apply.
         write: mvcc::Write,
     },
     /// A command of the leader's `LeaseTimers`.
@@ -94,39 +85,29 @@ pub enum Command {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Expiry {
     /// Take over the timing of all leases, and ignore the expiries of earlier epochs from now on.
-    Begin {
-        /// The leader's epoch.
-        epoch: Epoch,
-    },
+    Begin { epoch: Epoch },
     /// Revoke leases whose time to live has passed.
     Expire {
-        /// The leader's epoch.
         epoch: Epoch,
         /// Each lease with the log index of its last renewal. One that was renewed since stays.
         leases: Vec<(mvcc::LeaseId, Index)>,
     },
     /// Record the renewals that the leader has made in its memory. From feature level 8 on.
     Renewed {
-        /// The leader's epoch.
         epoch: Epoch,
         /// The leases that were renewed since the last such command.
         leases: Vec<mvcc::LeaseId>,
     },
 }
 
-/// The response to a command.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Response {
-    /// The session is open.
     Opened {
-        /// The id of the new session.
         session: SessionId,
         /// Idle time after which the session expires, in milliseconds of replicated time.
         lease_ms: u64,
     },
-    /// The session's lease was renewed.
     Kept,
-    /// The session is closed.
     Closed,
     /// Replicated time advanced.
     Ticked,
@@ -140,19 +121,12 @@ pub enum Response {
     Expiry,
 }
 
-/// The result of a write.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Written {
     /// The key has a new value, as of this revision.
-    Stored {
-        /// The revision of this write.
-        revision: Revision,
-    },
+    Stored { revision: Revision },
     /// The key is gone, as of this revision.
-    Deleted {
-        /// The revision of this write.
-        revision: Revision,
-    },
+    Deleted { revision: Revision },
     /// There was no such key to delete; nothing changed.
     Absent,
     /// The compare-and-swap found something else; nothing changed.
@@ -221,7 +195,6 @@ pub enum Rejected {
 
 impl Written {
     /// A revision that the store has reached: that of the write, if it changed something.
-    #[must_use]
     pub fn revision(&self) -> Option<Revision> {
         match self {
             Self::Stored { revision } | Self::Deleted { revision } => Some(*revision),

@@ -33,7 +33,6 @@ pub const LEVEL: FeatureLevel = FeatureLevel::LEASES;
 /// Identifies a lease. Clients may choose any value except [`NO_LEASE`].
 pub type LeaseId = i64;
 
-/// The lease id of a key without a lease.
 pub const NO_LEASE: LeaseId = 0;
 
 /// A request that may change the store. After an error, nothing has changed.
@@ -42,10 +41,7 @@ pub enum Write {
     /// Sets a key. Returns [`Output::Put`].
     Put(Put),
     /// Restarts a lease's time to live. Returns [`Output::Renewed`].
-    KeepAlive {
-        /// The lease to renew.
-        lease: LeaseId,
-    },
+    KeepAlive { lease: LeaseId },
     /// Deletes any number of keys at one revision. Returns [`Output::Delete`].
     Delete(Delete),
     /// Applies a transaction at one revision. Returns [`Output::Txn`].
@@ -58,10 +54,7 @@ pub enum Write {
         ttl_s: u64,
     },
     /// Ends a lease and deletes its keys at one revision. Returns [`Output::Revoked`].
-    Revoke {
-        /// The lease to end.
-        lease: LeaseId,
-    },
+    Revoke { lease: LeaseId },
     /// Drops the history before `revision`. Reads and watches from `revision` on still work.
     /// Returns [`Output::Empty`].
     Compact {
@@ -85,12 +78,7 @@ pub enum Read {
     /// Evaluates a [read-only](Txn::is_read_only) transaction. Returns [`Output::Txn`].
     Txn(Txn),
     /// Describes a lease. Returns [`Output::Lease`].
-    Lease {
-        /// The lease to describe.
-        lease: LeaseId,
-        /// Whether to list the keys of the lease.
-        keys: bool,
-    },
+    Lease { lease: LeaseId, keys: bool },
     /// Lists the leases. Returns [`Output::Leases`].
     Leases,
     /// Hashes all keys with their values, revisions and leases. Returns [`Output::Hash`].
@@ -222,7 +210,6 @@ pub enum Import {
     },
     /// Adds leases and keys. Returns [`Output::Empty`].
     Load {
-        /// The id of the import.
         import: u64,
         /// Leases, each with its time to live in seconds.
         leases: Vec<(LeaseId, u64)>,
@@ -231,20 +218,15 @@ pub enum Import {
     },
     /// Makes all imported keys and leases visible at once. Returns [`Output::Imported`].
     Finish {
-        /// The id of the import.
         import: u64,
         /// The number of keys that must have been loaded.
         keys: u64,
     },
     /// Discards an unfinished import. Returns [`Output::Empty`].
-    Abort {
-        /// The id of the import.
-        import: u64,
-    },
+    Abort { import: u64 },
     /// Lets an import follow the changes of its source. Until it ends, the store refuses to read
     /// and write keys. Returns [`Output::Empty`].
     Follow {
-        /// The id of the import.
         import: u64,
         /// The id of the source's cluster.
         source: u64,
@@ -252,7 +234,6 @@ pub enum Import {
     /// Applies changes of the source. Skips those that the import has already. Returns
     /// [`Output::Empty`].
     Advance {
-        /// The id of the import.
         import: u64,
         /// The revision that the changes follow. The import must have reached it.
         after: Revision,
@@ -266,7 +247,6 @@ pub enum Import {
     /// Finishes an import that follows its source, [`SWITCH_GAP`] revisions later. Returns
     /// [`Output::Imported`].
     Switch {
-        /// The id of the import.
         import: u64,
         /// The revision that the import must be at.
         revision: Revision,
@@ -277,7 +257,6 @@ pub enum Import {
 
 impl Write {
     /// The feature level that added this write.
-    #[must_use]
     pub fn level(&self) -> FeatureLevel {
         match self {
             Self::Defragment

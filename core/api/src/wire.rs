@@ -49,9 +49,7 @@ pub struct Welcome {
     /// The server's cluster. The client checks that it is the expected one.
     pub cluster: ClusterId,
     pub affiliation: Affiliation,
-    /// The server's node id.
     pub node: NodeId,
-    /// The leader, if the server knows one.
     pub leader: Option<Leader>,
     /// The limits of this connection.
     pub limits: Limits,
@@ -70,8 +68,6 @@ pub enum Affiliation {
 }
 
 impl Affiliation {
-    /// The founding's id, if the node has one.
-    #[must_use]
     pub fn id(self) -> Option<FoundingId> {
         match self {
             Self::Of(id) => Some(id),
@@ -81,16 +77,13 @@ impl Affiliation {
 
     /// Whether the node may serve a caller that belongs to the founding `caller`. The members of an
     /// upgraded cluster learn their id one after another, so an unknown founding is no obstacle.
-    #[must_use]
     pub fn serves(self, caller: FoundingId) -> bool {
         self == Self::Unknown || self == Self::Of(caller)
     }
 }
 
-/// The leader's id and address.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Leader {
-    /// The leader's node id.
     pub node: NodeId,
     /// The leader's address for clients, as `host:port`. `None` if the server does not know it.
     pub address: Option<String>,
@@ -115,21 +108,14 @@ pub enum Goodbye {
         /// The version that the server speaks.
         speaks: u16,
     },
-    /// The server belongs to a different cluster than the client expected.
     OtherCluster {
-        /// The server's cluster.
         cluster: ClusterId,
     },
-    /// The server is at its connection limit.
     TooManyConnections {
-        /// The connection limit.
         max: u32,
     },
-    /// The server could not parse the client's input.
     Malformed(String),
-    /// The server is shutting down.
     ShuttingDown,
-    /// The server denies the client access.
     Denied {
         reason: String,
         /// Whether a retry would be denied too. A node that has not loaded its users yet denies
@@ -138,12 +124,10 @@ pub enum Goodbye {
     },
 }
 
-/// A client request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Request {
     /// An id chosen by the client and repeated in the reply.
     pub id: u64,
-    /// The body of the request.
     pub ask: Ask,
 }
 
@@ -158,7 +142,6 @@ pub enum Ask {
     Operate(Operation),
     /// Answer a query from the node's applied state, which may be stale.
     Stale {
-        /// The query to answer.
         query: Query,
         /// The minimum acceptable revision.
         at_least: Revision,
@@ -167,14 +150,12 @@ pub enum Ask {
     Watch(Watch),
     /// Cancel the watch with this request's id.
     Cancel,
-    /// Report the node's status.
     Status,
     /// Report the status of each service on the node.
     Services,
     /// Answer a read of [`mvcc`]. A range is cut at
     /// [`MAX_RANGE_BYTES`](crate::limits::MAX_RANGE_BYTES).
     Evaluate {
-        /// The read to answer.
         read: mvcc::Read,
         /// `None` for a linearizable read. Otherwise the minimum revision of the node's state.
         at_least: Option<Revision>,
@@ -198,9 +179,7 @@ pub enum Operation {
 /// The reply to one request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Reply {
-    /// The id of the request.
     pub id: u64,
-    /// The result of the request.
     pub outcome: Outcome,
 }
 
@@ -262,33 +241,24 @@ impl Outcome {
     }
 }
 
-/// The status of a node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NodeReport {
-    /// The status of the node's replicated log.
     pub log: Status,
     /// The node's contact details, which a group needs to add it as a member.
     pub contact: Contact,
     /// Whether the node knows a leader and has applied everything committed before it started.
     pub is_ready: bool,
-    /// The node's process id.
     pub pid: u32,
-    /// The version of the node's software.
     pub version: String,
-    /// The node's uptime in milliseconds.
     pub uptime_ms: u64,
 }
 
-/// The status of a service on one node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ServiceReport {
-    /// The service's name.
     pub name: String,
-    /// The status of the service's replicated log.
     pub log: Status,
 }
 
-/// Decodes a request that contains lists.
 pub fn decode_lists<T: DeserializeOwned>(payload: &[u8]) -> Result<T, Malformed> {
     check_density::<T>(payload, MAX_DENSE_BYTES)?;
     decode(payload)
@@ -339,7 +309,6 @@ impl Request {
 }
 
 impl Goodbye {
-    /// Appends the encoded message to `out`.
     pub fn write(&self, out: &mut Vec<u8>) {
         frame::write(kind::GOODBYE, 0, out, |out| encode(self, out));
     }
@@ -357,7 +326,6 @@ pub fn write_members(addresses: &[String], out: &mut Vec<u8>) {
     frame::write(kind::MEMBERS, 0, out, |out| encode(addresses, out));
 }
 
-/// An error for bytes that are not a valid message.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Garbled {
     /// Not a frame.

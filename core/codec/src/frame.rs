@@ -31,7 +31,6 @@ pub const OVERHEAD_BYTES: usize = LENGTH_BYTES + HEADER_BYTES;
 pub struct Frame {
     /// The message kind, as numbered by the protocol on top.
     pub kind: u8,
-    /// The group that the message belongs to.
     pub group: u32,
     /// The encoded message. Shares memory with the buffer that it was read into.
     pub payload: Bytes,
@@ -128,10 +127,8 @@ pub enum FrameError {
         /// The bound on the payload, in bytes.
         max_payload_bytes: usize,
     },
-    /// The checksum does not match.
     #[error("the frame's checksum does not match")]
     Checksum,
-    /// Written in a format that this version does not know.
     #[error("the frame has format {0}; this version reads format {FORMAT}")]
     Format(u8),
 }

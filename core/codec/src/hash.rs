@@ -2,7 +2,6 @@
 
 use xxhash_rust::xxh3::{Xxh3, xxh3_64, xxh3_64_with_seed};
 
-/// Hash of `bytes`.
 pub fn hash(bytes: &[u8]) -> u64 {
     xxh3_64(bytes)
 }
@@ -17,12 +16,10 @@ pub fn hash_chained(previous: u64, bytes: &[u8]) -> u64 {
 pub struct Hash(Xxh3);
 
 impl Hash {
-    /// Adds the next piece to the hash.
     pub fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
     }
 
-    /// The hash of all pieces so far.
     pub fn finish(&self) -> u64 {
         self.0.digest()
     }

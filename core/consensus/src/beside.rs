@@ -27,9 +27,7 @@ impl<E: Engine<Record = NoRecord, Task = Infallible>> Companion for E {}
 /// A log and a second engine, run as one engine.
 #[derive(Clone)]
 pub struct Beside<L, E: Engine> {
-    /// The replicated log's engine.
     pub log: L,
-    /// The other engine.
     pub other: E,
     asks: Vec<E::Request>,
 }
@@ -38,9 +36,7 @@ pub struct Beside<L, E: Engine> {
 /// second engine's request type.
 #[derive(Clone, Debug)]
 pub struct BesideConfig<L, E, R> {
-    /// The log's configuration.
     pub log: L,
-    /// The other engine's configuration.
     pub other: E,
     /// The requests that the other engine receives at each start.
     pub asks: Vec<R>,
@@ -49,13 +45,10 @@ pub struct BesideConfig<L, E, R> {
 /// A message or timer, tagged with the engine that it belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Of<L, E> {
-    /// A message or timer of the log.
     Log(L),
-    /// The other engine.
     Other(E),
 }
 
-/// The views of both engines.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Views<L, E>(L, E);
 

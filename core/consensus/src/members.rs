@@ -23,13 +23,10 @@ use synod_engine::{Incarnation, NodeId};
 
 pub use change::{BadChange, Change};
 
-/// Maximum number of members in a group.
 pub const MAX_MEMBERS: usize = 64;
 
-/// Maximum length of an address in bytes.
 pub const MAX_ADDRESS_BYTES: usize = 255;
 
-/// The priority of a member unless one is set.
 pub const DEFAULT_PRIORITY: u8 = 1;
 
 /// A member of a group.

@@ -33,13 +33,11 @@ synod_engine::rules! {
 #[derive(Clone, Debug)]
 pub struct Rejoin {
     pub node: NodeId,
-    /// The incarnation whose data is damaged.
     pub damaged: Incarnation,
     /// The new incarnation, and the node's addresses.
     pub successor: Contact,
 }
 
-/// The next step of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
     /// The group at this index has no leader that a majority follows.
@@ -54,7 +52,6 @@ pub enum Step {
     Stop(Obstacle),
 }
 
-/// The reason why a node cannot rejoin by itself.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Obstacle {
     /// The node is no member.

@@ -30,7 +30,6 @@ pub trait Scripted: ReplicatedLog<Rules: Copy> + Narrate {
     /// The protocol's name in scenarios, in files and on the command line.
     const NAME: &'static str;
 
-    /// The protocol's invariant checker.
     type Invariants: Invariants<Self> + Default;
 
     /// Builds the configuration of `node` in a new group of `founders`. `founders` is empty for a

@@ -9,11 +9,8 @@ use crate::Index;
 /// A deterministic state machine: the same commands in the same order give the same states and the
 /// same responses on every node, whatever the log, the clock or the machine.
 pub trait StateMachine: Sized {
-    /// The result of a command.
     type Response;
-    /// A read-only query.
     type Query;
-    /// The result of a query.
     type Answer;
     /// An immutable copy of the state. Creating it must take time independent of the state's size.
     /// The copy is written out while later commands are applied.
@@ -66,7 +63,6 @@ pub trait StateMachine: Sized {
     /// to others does so here. The call must not change the state itself.
     fn settle(&mut self) {}
 
-    /// Answers a query from the current state.
     fn read(&self, query: &Self::Query) -> Self::Answer;
 
     /// Returns an immutable copy of the current state.

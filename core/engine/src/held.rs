@@ -61,12 +61,10 @@ impl<T> HeldQueue<T> {
         self.queue.iter().map(|(_, effect)| effect)
     }
 
-    /// The number of held effects.
     pub fn len(&self) -> usize {
         self.queue.len()
     }
 
-    /// Whether no effect is held.
     pub fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }

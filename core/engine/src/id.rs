@@ -67,19 +67,16 @@ pub struct FoundingId(pub u64);
 
 impl FoundingId {
     /// Builds the id of a new cluster from random bits.
-    #[must_use]
     pub const fn new(random: u64) -> Self {
         Self(random | 1)
     }
 
     /// Builds, from random bits, the id of a cluster that an earlier release founded.
-    #[must_use]
     pub const fn upgraded(random: u64) -> Self {
         Self(random & !1)
     }
 
     /// Whether the cluster is older than its id, so that it may own data that has no id.
-    #[must_use]
     pub const fn is_upgraded(self) -> bool {
         self.0 & 1 == 0
     }

@@ -21,13 +21,11 @@ impl Without {
     }
 
     /// Whether the rule at this index of its protocol's list is disabled.
-    #[must_use]
     pub const fn lacks(self, number: usize) -> bool {
         self.0 >> number & 1 == 1
     }
 }
 
-/// No rule has this name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("there is no rule called {0:?}")]
 pub struct UnknownRule<'a>(pub &'a str);

@@ -10,7 +10,6 @@ use crate::{Answer, Ballot, Request, Rules, Stage, State};
 /// it uses the result.
 #[derive(Clone, Debug)]
 pub struct Founder<R = Sound> {
-    /// The durable state.
     pub state: State,
     /// Whether an operator has told this node to found a cluster.
     pub is_requested: bool,
@@ -23,7 +22,6 @@ pub struct Founder<R = Sound> {
     rules: R,
 }
 
-/// The next step of a proposer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
     /// Send the request to these nodes, which may include the proposer. Pass the answers that arrive
@@ -34,7 +32,6 @@ pub enum Step {
 }
 
 impl<R: Rules> Founder<R> {
-    /// A node that starts with this durable state.
     pub fn new(state: State, rules: R) -> Self {
         Self {
             state,

@@ -7,7 +7,6 @@ use crate::{Rules, Stage};
 /// The statement that each side makes in the handshake of a link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Standpoint {
-    /// The sender's stage.
     pub stage: Stage,
     /// The receiver's place among the sender's members.
     pub regard: Regard,
@@ -16,9 +15,7 @@ pub struct Standpoint {
 /// The place of a peer among a node's members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Regard {
-    /// The peer is a member.
     Member,
-    /// The peer is no member.
     Outsider,
     /// The node knows no members, because it waits to be added.
     Unknown,

@@ -15,8 +15,6 @@ pub enum Stage {
 }
 
 impl Stage {
-    /// The id of the founding, if there is one.
-    #[must_use]
     pub fn id(self) -> Option<FoundingId> {
         match self {
             Self::Founded(id) => Some(id),
@@ -36,7 +34,6 @@ pub struct Ballot {
 /// The state that must be durable before a node answers or opens a link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct State {
-    /// The node's stage.
     pub stage: Stage,
     pub(crate) promised: Ballot,
     pub(crate) accepted: Option<(Ballot, FoundingId)>,
@@ -44,7 +41,6 @@ pub struct State {
 
 impl State {
     /// The state of a node that has promised nothing.
-    #[must_use]
     pub fn new(stage: Stage) -> Self {
         Self { stage, promised: Ballot::default(), accepted: None }
     }
@@ -61,7 +57,6 @@ pub enum Request {
     Accept(Ballot, FoundingId),
 }
 
-/// The answer to any [`Request`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Answer {
     /// The node's state after the request.

@@ -12,9 +12,7 @@ use crate::{ClusterCommand, ClusterState, Departure, DiskUsage, Health, Problem,
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum AdminRequest {
-    /// Asks for the node's health.
     Health,
-    /// Asks for the cluster's state.
     Cluster,
     /// Asks every service what would happen if this node left.
     Departure(NodeId),
@@ -28,11 +26,9 @@ pub enum AdminRequest {
     PeerVersion,
 }
 
-/// A node's reply.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum AdminReply {
-    /// The answer to [`AdminRequest::Health`].
     Health(NodeHealth),
     /// The cluster's state, as far as the node has applied it.
     Cluster(ClusterState),
@@ -46,11 +42,9 @@ pub enum AdminReply {
     Refused(String),
     /// The change may or may not have been made. Repeat it at the leader.
     Retry(String),
-    /// The answer to [`AdminRequest::PeerVersion`].
     PeerVersion(u16),
 }
 
-/// The condition of one node and its services.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -91,7 +85,6 @@ impl NodeHealth {
     }
 }
 
-/// The condition of one service on one node.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]

@@ -59,7 +59,6 @@ pub struct ClusterState {
 pub enum ClusterCommand {
     /// Raises the feature level. Only the leader proposes it.
     RaiseLevel(FeatureLevel),
-    /// Starts draining a node.
     Drain(NodeId),
     /// Lets a node take data and tasks again.
     CancelDrain(NodeId),

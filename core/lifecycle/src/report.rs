@@ -28,17 +28,14 @@ pub struct Placement {
     pub waits: Option<Problem>,
 }
 
-/// Something that an operator should know about.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Problem {
     /// A stable name for alert rules, such as `chunks_lost`.
     pub kind: String,
-    /// The urgency of the problem.
     pub severity: Severity,
     /// A description of the problem. Names a node if the problem is local, but no files, keys or apps.
     pub what: String,
-    /// Advice for the operator.
     pub advice: String,
     /// The first [`MAX_AFFECTED`] files, keyspaces or apps. Empty for callers who may not read them.
     pub affected: Vec<String>,
@@ -46,7 +43,6 @@ pub struct Problem {
     pub affected_count: u64,
 }
 
-/// The urgency of a [`Problem`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
@@ -65,7 +61,6 @@ pub struct Gauge {
     pub name: String,
     /// One line that describes the value.
     pub help: String,
-    /// The current value.
     pub value: u64,
 }
 
@@ -88,21 +83,18 @@ pub struct Departure {
 #[serde(default)]
 #[non_exhaustive]
 pub struct DiskUsage {
-    /// The total space in use, in bytes.
     pub used_bytes: u64,
     /// The part that the service can give back without losing live data.
     pub reclaimable_bytes: u64,
 }
 
 impl Health {
-    /// Adds a gauge.
     pub fn gauge(&mut self, name: &str, help: &str, value: u64) {
         self.gauges.push(Gauge { name: name.into(), help: help.into(), value });
     }
 }
 
 impl Problem {
-    /// A problem of [`Severity::Error`].
     pub fn error(kind: &str, what: impl Display, advice: impl Display) -> Self {
         Self {
             kind: kind.into(),
@@ -114,13 +106,11 @@ impl Problem {
         }
     }
 
-    /// A problem of [`Severity::Warning`].
     pub fn warning(kind: &str, what: impl Display, advice: impl Display) -> Self {
         Self { severity: Severity::Warning, ..Self::error(kind, what, advice) }
     }
 
     /// Lists the first of `count` affected files, keyspaces or apps.
-    #[must_use]
     pub fn affecting(self, count: u64, names: impl IntoIterator<Item = impl Display>) -> Self {
         let affected = names.into_iter().take(MAX_AFFECTED).map(|name| name.to_string());
         Self { affected: affected.collect(), affected_count: count, ..self }
@@ -149,7 +139,6 @@ impl Display for Problem {
 
 impl Severity {
     /// The label in `/metrics` and in JSON.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Warning => "warning",
@@ -159,15 +148,12 @@ impl Severity {
 }
 
 impl Departure {
-    /// A departure with `pending` units of work left.
     pub fn new(pending: u64, progress: impl Display, losses: Vec<Problem>) -> Self {
         Self { pending, progress: progress.to_string(), losses }
     }
 }
 
 impl DiskUsage {
-    /// Usage of which `reclaimable_bytes` can be given back.
-    #[must_use]
     pub fn new(used_bytes: u64, reclaimable_bytes: u64) -> Self {
         Self { used_bytes, reclaimable_bytes }
     }

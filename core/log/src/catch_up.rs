@@ -10,7 +10,6 @@ use synod_consensus::Index;
 /// Maximum length of a round, in heartbeats, for the follower to count as caught up.
 const SWIFT_HEARTBEATS: u32 = 5;
 
-/// A follower's progress in catching up.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct CatchUp {
     /// The leader's last index when the round began.

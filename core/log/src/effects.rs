@@ -49,7 +49,6 @@ pub struct Numbered<T> {
 
 /// An engine that translates the shared timers and messages into its own.
 pub trait Protocol: Engine<Event = Event, Task = Task> {
-    /// Translates a timer.
     fn shared_timer(timer: SharedTimer) -> Self::Timer;
     /// Translates a message from or to the leader of `epoch`.
     fn shared_message(epoch: Epoch, message: SharedMessage) -> Self::Message;
@@ -59,7 +58,6 @@ pub trait Protocol: Engine<Event = Event, Task = Task> {
 pub trait Effects {
     /// The time of this step.
     fn now(&self) -> Instant;
-    /// The node's source of randomness.
     fn random(&mut self) -> &mut Random;
     /// Reports an event to the local user without waiting for the disk.
     fn emit_now(&mut self, event: Event);
@@ -67,7 +65,6 @@ pub trait Effects {
     fn send_now(&mut self, to: NodeId, epoch: Epoch, message: SharedMessage);
     /// Starts or restarts a timer.
     fn set_timer(&mut self, timer: SharedTimer, after: Duration);
-    /// Stops a timer.
     fn cancel_timer(&mut self, timer: SharedTimer);
     /// Starts a task once all earlier records are durable.
     fn start_task(&mut self, id: TaskId, task: Task);

@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 use synod_consensus::{Event, Index, Refusal};
 use synod_engine::{NodeId, Random, Token};
 
-/// The unique id of a read-index request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct ReadId {
     /// A random value chosen once per run of the node, so that answers meant for another run are
@@ -25,14 +24,12 @@ pub struct ReadId {
     pub number: u64,
 }
 
-/// The answer to a read-index request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum ReadResult {
     /// The read index: no later entry was committed when the request arrived.
     Index(Index),
     /// Too many reads wait at the leader.
     Busy,
-    /// The receiver is not the leader.
     NotLeader,
 }
 

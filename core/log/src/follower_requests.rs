@@ -77,7 +77,6 @@ impl FollowerRequests {
         self.time_forwards(replica, effects);
     }
 
-    /// Handles the leader's answer to a read-index request.
     pub fn reads_answered(
         &mut self,
         replica: &Replica,
@@ -97,7 +96,6 @@ impl FollowerRequests {
         effects.emit_all_now(self.reads.ready(replica.commit));
     }
 
-    /// Handles the leader's answers to forwarded proposals.
     pub fn forwards_answered(
         &mut self,
         replica: &Replica,
@@ -108,7 +106,6 @@ impl FollowerRequests {
         effects.emit_all_now(self.forwards.answered(lane, first, items, replica.commit));
     }
 
-    /// Whether a forwarded proposal is pending.
     pub fn has_proposals(&self) -> bool {
         !self.forwards.is_empty()
     }

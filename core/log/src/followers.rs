@@ -7,21 +7,16 @@ use synod_engine::{NodeId, SmallMap};
 
 use crate::{Presence, Replica, Standing};
 
-/// A protocol's replication state for one follower.
 pub trait FollowerProgress {
     /// Whether the follower responds, and is still a member.
     fn presence(&self) -> &Presence;
-    /// The presence, for updates.
     fn presence_mut(&mut self) -> &mut Presence;
-    /// Summarizes the follower's progress.
     fn standing(&self) -> Standing;
     /// The last read round that the follower confirmed.
     fn round(&self) -> u64;
 }
 
-/// All followers of a leader.
 pub trait Followers {
-    /// The progress of `node`, if it is a follower.
     fn standing(&self, node: NodeId) -> Option<Standing>;
     /// The last read round that `node` confirmed, or 0.
     fn round(&self, node: NodeId) -> u64;

@@ -26,12 +26,10 @@ const OVERHEAD_BYTES: usize = 64;
 /// term.
 const MAX_LANES: usize = 64;
 
-/// A follower's pending forwarded proposals.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Forwards {
     /// The lane id, chosen at random at the first send.
     lane: Option<u64>,
-    /// The number of the next proposal.
     next: u64,
     gathered: VecDeque<(Token, Bytes)>,
     unanswered: VecDeque<Unanswered>,
@@ -56,7 +54,6 @@ struct Unanswered {
 pub type Parcel = (u64, u64, Vec<Bytes>);
 
 impl Forwards {
-    /// Whether no proposal is pending.
     pub fn is_empty(&self) -> bool {
         self.size_bytes == 0 && self.placed.is_empty()
     }

@@ -36,7 +36,6 @@ pub struct LeaderRequests {
 }
 
 impl LeaderRequests {
-    /// Creates the state of the new leader of `epoch`.
     pub fn new(replica: &Replica, epoch: Epoch) -> Self {
         Self {
             epoch,

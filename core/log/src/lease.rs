@@ -54,7 +54,6 @@ pub struct LeaseRules {
 /// A node's promise not to vote, made in answer to a round.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Promise {
-    /// The node that promises.
     pub node: NodeId,
     /// The round that is answered.
     pub round: u64,
@@ -84,7 +83,6 @@ impl Promises {
         Self { lease, lasting, sent: VecDeque::new(), until: SmallMap::new(), given_up: false }
     }
 
-    /// Whether leases are used.
     pub(crate) fn are_used(&self) -> bool {
         self.lease.is_some()
     }

@@ -39,12 +39,10 @@ impl Presence {
         self.incarnation == incarnation(member) && !self.is_leaving()
     }
 
-    /// Records a response from the follower.
     pub fn record_response(&mut self) {
         self.responded = true;
     }
 
-    /// Whether the follower responded since the last quorum check.
     pub(crate) fn responded_since_check(&self) -> bool {
         self.responded
     }
@@ -61,7 +59,6 @@ impl Presence {
         self.responded_before = core::mem::take(&mut self.responded);
     }
 
-    /// Records that the entry at `since` removed the follower.
     pub fn leave(&mut self, since: Index) {
         self.leaving.get_or_insert(Leaving { since, age: 0 });
     }

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use synod_consensus::{Batch, Epoch, Event, Index, Payload, Refusal};
 use synod_engine::{NodeId, Token};
 
-/// The origin of a proposal.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Owner {
     /// The local user.
@@ -21,7 +20,6 @@ pub enum Owner {
 /// The identity of a forwarded proposal, assigned by its follower.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Forwarded {
-    /// The follower that forwarded the proposal.
     pub from: NodeId,
     /// The lane: the follower's randomly chosen sequence id.
     pub lane: u64,
@@ -40,7 +38,6 @@ pub struct Proposals {
 }
 
 impl Proposals {
-    /// Bytes gathered for the next flush.
     pub fn gathered_bytes(&self) -> usize {
         self.gathered_bytes
     }

@@ -28,9 +28,7 @@ pub enum ReadAnswer {
     Node {
         /// The follower.
         node: NodeId,
-        /// The id of the request.
         id: ReadId,
-        /// The answer.
         result: ReadResult,
     },
 }

@@ -17,7 +17,6 @@ use crate::{
 /// The part of a protocol's configuration that shared handlers need.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// This node.
     pub node: NodeId,
     /// Limits on what the node accepts, sends and keeps.
     pub bounds: Bounds,
@@ -113,12 +112,10 @@ impl Replica {
         Ok(())
     }
 
-    /// Whether this node votes.
     pub fn is_voter(&self) -> bool {
         self.members.quorum().contains(self.settings.node)
     }
 
-    /// The other voters.
     pub fn other_voters(&self) -> impl Iterator<Item = NodeId> {
         self.members.quorum().iter().filter(|node| *node != self.settings.node)
     }
@@ -189,7 +186,6 @@ impl Replica {
 
     /// Starts a snapshot if `cause` requires one. Returns whether the engine must instead write a
     /// checkpoint that keeps no entries before the newest snapshot.
-    #[must_use]
     pub fn snapshot_for(&mut self, effects: &mut dyn Effects, cause: Cause) -> bool {
         assert!(self.applied <= self.commit, "only committed entries are applied");
 

@@ -13,17 +13,14 @@ pub struct Runs {
 }
 
 impl Runs {
-    /// Sum of the sizes of the entries.
     pub fn size_bytes(&self) -> usize {
         self.size_bytes
     }
 
-    /// Iterates over all batches.
     pub fn iter(&self) -> impl Iterator<Item = &Batch> {
         self.batches.iter()
     }
 
-    /// The last batch.
     pub fn last(&self) -> Option<&Batch> {
         self.batches.back()
     }

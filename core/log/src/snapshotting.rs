@@ -21,7 +21,6 @@ pub struct SnapshotBounds {
 /// The log's progress since the newest snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Behind {
-    /// The newest snapshot.
     pub snapshot: Option<Snapshot>,
     /// The last index that the state machine has applied.
     pub applied: Index,
@@ -56,10 +55,8 @@ pub enum Cause {
     Asked,
 }
 
-/// The action that the engine must take.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Wanted {
-    /// No action.
     Nothing,
     /// Start a task that builds a snapshot, and pass its id to [`Snapshotting::begin`].
     Snapshot,
@@ -68,12 +65,10 @@ pub enum Wanted {
     Checkpoint,
 }
 
-/// A snapshot that was built.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Built {
     /// The last entry that the snapshot covers.
     pub index: Index,
-    /// The snapshot's data.
     pub blob: Blob,
     /// Whether the driver requested the snapshot. If so, no earlier entries are kept for lagging
     /// followers.
@@ -106,8 +101,6 @@ impl Behind {
 }
 
 impl Snapshotting {
-    /// Creates the state with no snapshot in progress.
-    #[must_use]
     pub fn new(bounds: SnapshotBounds) -> Self {
         Self { bounds, running: None, is_asked: false, not_before: Index::ZERO }
     }
@@ -156,7 +149,6 @@ impl Snapshotting {
     /// Whether the log has reached its maximum size. A snapshot of any newly applied entries is
     /// then due even right after a failure, because no further entries would be applied to trigger
     /// it.
-    #[must_use]
     pub fn is_full(&self, behind: Behind) -> bool {
         behind.fresh_bytes > self.bounds.max_log_bytes
     }

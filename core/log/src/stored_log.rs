@@ -29,7 +29,6 @@ impl Deref for StoredLog {
 }
 
 impl StoredLog {
-    /// Creates an empty log.
     pub fn new(bounds: &Bounds) -> Self {
         let written = Written::new(bounds.stretch_bytes());
         Self { log: Log::default(), written, recalled: Index::ZERO }

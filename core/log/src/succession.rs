@@ -32,11 +32,9 @@ pub struct Standing {
 /// A member that is eligible to succeed the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Successor {
-    /// The member's id.
     pub node: NodeId,
     /// The member's priority, above 0.
     pub priority: u8,
-    /// The member's replication progress.
     pub standing: Standing,
 }
 
@@ -95,7 +93,6 @@ impl Transfer {
         Self { successor, token, due: true, called: false }
     }
 
-    /// The target of the transfer.
     pub fn successor(&self) -> NodeId {
         self.successor
     }

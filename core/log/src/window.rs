@@ -43,7 +43,6 @@ impl Window {
         }
     }
 
-    /// Forgets all in-flight messages, which may be lost.
     pub fn clear(&mut self) {
         self.in_flight.clear();
         self.size_bytes = 0;

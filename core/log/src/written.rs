@@ -34,12 +34,10 @@ impl Written {
         Self { count: 0, stretches: VecDeque::new(), max_stretch_bytes }
     }
 
-    /// Whether there is no record yet.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// The number of records.
     pub(crate) fn count(&self) -> u64 {
         self.count
     }

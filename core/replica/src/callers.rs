@@ -26,13 +26,10 @@ pub enum Asked<Q> {
     Write(Bytes),
     /// Answer this query from a state that includes everything committed before the request.
     Read(Q),
-    /// Change the group's membership.
     Change(Vec<Change>),
-    /// Transfer leadership.
     Transfer(Option<NodeId>),
 }
 
-/// The answer to a call.
 pub enum Answer<S: StateMachine> {
     /// The outcome of a proposal.
     Written(Outcome<S::Response>),
@@ -46,7 +43,6 @@ pub enum Answer<S: StateMachine> {
 pub enum Work<S: StateMachine, C> {
     /// Apply these entries: [`Replica::commit`](crate::Replica::commit).
     Commit {
-        /// The entries.
         batch: Batch,
         /// The local callers that wait for some of the entries, in index order.
         own: Vec<(Index, C)>,
@@ -55,7 +51,6 @@ pub enum Work<S: StateMachine, C> {
     Read {
         /// The index that must be applied first: [`Replica::reaches`](crate::Replica::reaches).
         index: Index,
-        /// The queries and their callers.
         reads: Vec<(S::Query, C)>,
     },
     /// Replace the state with this snapshot: [`Replica::install`](crate::Replica::install).
@@ -89,13 +84,11 @@ impl<S: StateMachine, C> Work<S, C> {
     }
 }
 
-/// The action that an event of the log requires.
 pub enum Action<S: StateMachine, C> {
     /// Do this work after all earlier work.
     Work(Work<S, C>),
     /// Answer this caller. The call ended without needing the state machine.
     Answer(C, Answer<S>),
-    /// The membership changed to this list.
     Members(Arc<Membership>),
     /// Leadership changed. With [`Duties`](crate::Duties), the driver must also issue
     /// [`Work::Lead`].
@@ -116,7 +109,6 @@ enum Waiting<Q, C> {
     Confirm(Round),
 }
 
-/// The callers that wait for the log.
 pub struct Callers<S: StateMachine, C> {
     pending: Pending<Waiting<S::Query, C>>,
     confirmations: Vec<Confirmation>,
@@ -129,14 +121,10 @@ impl<S: StateMachine, C> Default for Callers<S, C> {
 }
 
 impl<S: StateMachine, C> Callers<S, C> {
-    /// The number of pending requests.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.pending.len()
     }
 
-    /// Whether no request is pending.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

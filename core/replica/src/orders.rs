@@ -22,7 +22,6 @@ pub struct Orders<T> {
 }
 
 impl<T: Copy + Ord> Orders<T> {
-    /// Creates empty orders for the duties of `epoch`.
     pub(crate) fn new(epoch: Epoch, now: Instant) -> Self {
         let proposals = Vec::new();
         let changed = Vec::new();
@@ -58,7 +57,6 @@ impl<T: Copy + Ord> Orders<T> {
         self.changed.push((timer, Some(after)));
     }
 
-    /// Cancels `timer`, if it is set.
     pub fn cancel_timer(&mut self, timer: T) {
         self.changed.push((timer, None));
     }

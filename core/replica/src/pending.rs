@@ -20,7 +20,6 @@ impl<T> Default for Pending<T> {
 }
 
 impl<T> Pending<T> {
-    /// The number of pending requests.
     pub(crate) fn len(&self) -> usize {
         self.waiting
     }
@@ -43,7 +42,6 @@ impl<T> Pending<T> {
         Token(self.last)
     }
 
-    /// Removes the request with this token.
     pub(crate) fn remove(&mut self, Token(token): Token) -> Option<T> {
         // The slot may belong to a later request by now, so the whole number is compared.
         let slot = self.slot(token);

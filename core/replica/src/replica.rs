@@ -23,12 +23,10 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
         Self { state, applied, runner: DutyRunner::new() }
     }
 
-    /// The current state.
     pub fn state(&self) -> &S {
         &self.state
     }
 
-    /// The last entry that was applied.
     pub fn applied(&self) -> Index {
         self.applied
     }
@@ -160,12 +158,10 @@ impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
         self.runner.set_time(now);
     }
 
-    /// The current run of the duties, if they are running.
     pub fn run(&self) -> Option<Run> {
         self.runner.run()
     }
 
-    /// The duties, if they are running.
     pub fn duties(&self) -> Option<&D> {
         self.runner.duties()
     }

@@ -21,7 +21,6 @@ pub struct Run {
 
 impl Run {
     /// The epoch in which the node leads.
-    #[must_use]
     pub fn epoch(self) -> Epoch {
         self.epoch
     }
@@ -30,7 +29,6 @@ impl Run {
 /// The leader duties on this node.
 pub(crate) struct DutyRunner<S: StateMachine, D: Duties<S>> {
     phase: Phase<S, D>,
-    /// The number of runs that have started.
     runs: u64,
     now: Instant,
 }
@@ -57,7 +55,6 @@ impl<S: StateMachine, D: Duties<S>> DutyRunner<S, D> {
         }
     }
 
-    /// The current run, if the duties are running.
     pub(crate) fn run(&self) -> Option<Run> {
         let Phase::On { orders, .. } = &self.phase else { return None };
         Some(Run { epoch: orders.epoch(), number: self.runs })
@@ -68,7 +65,6 @@ impl<S: StateMachine, D: Duties<S>> DutyRunner<S, D> {
         Some(duties)
     }
 
-    /// The duties and their orders, if they are running.
     pub(crate) fn running(&mut self) -> Option<(&mut D, &mut Orders<D::Timer>)> {
         let Phase::On { duties, orders } = &mut self.phase else { return None };
         orders.set_time(self.now);

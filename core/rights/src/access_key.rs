@@ -22,7 +22,6 @@ const ID_PREFIX: &str = "SYNO";
 pub struct AccessKey(Digest);
 
 impl AccessKey {
-    /// Makes a key of random bytes.
     pub fn new(mut random: Digest) -> Self {
         random[..MARK.len()].copy_from_slice(MARK);
         Self(random)

@@ -26,7 +26,6 @@ pub struct Batch {
 
 impl Batch {
     /// The command for the log.
-    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::from([MARK]);
         synod_codec::encode(self, &mut bytes);
@@ -42,7 +41,6 @@ pub enum Change {
     Command(Command),
     /// Adds a user, whose name may be any printable text. Adding root makes it visible to the API.
     AddUser {
-        /// The user's name.
         user: String,
         /// The password hash, if the user has a password.
         password: Option<Password>,

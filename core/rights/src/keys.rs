@@ -46,7 +46,6 @@ impl KeyRange {
 /// The right to a range of keys.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct KeyGrant {
-    /// The keys.
     pub range: KeyRange,
     /// Whether they may be read and watched.
     pub reads: bool,

@@ -18,7 +18,6 @@ pub type Digest = [u8; 32];
 pub enum Password {
     /// Argon2id with 19 MiB, two passes and one lane. Other parameters would be another variant.
     Argon2id {
-        /// A random salt.
         salt: [u8; 16],
         /// The hash of the password and the salt.
         hash: Digest,
@@ -27,7 +26,6 @@ pub enum Password {
     Bcrypt {
         /// The base-2 logarithm of the number of rounds.
         cost: u8,
-        /// The salt.
         salt: [u8; 16],
         /// The hash of the password and the salt.
         hash: [u8; 23],
@@ -40,7 +38,6 @@ impl Password {
     pub const BCRYPT_COSTS: RangeInclusive<u8> = 4..=16;
 
     /// A secret that changes with the password.
-    #[must_use]
     pub fn secret(&self) -> Digest {
         match *self {
             Self::Argon2id { hash, .. } => hash,
@@ -56,7 +53,6 @@ impl Password {
 /// The stored form of a token.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Token {
-    /// The user that the token authenticates.
     pub user: String,
     /// The token's name.
     pub name: String,
@@ -70,11 +66,8 @@ pub struct Token {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Command {
-    /// Adds a user.
     AddUser {
-        /// The user's name.
         user: String,
-        /// The user's initial roles.
         roles: Vec<String>,
         /// The password hash; `None` allows only certificates and tokens.
         password: Option<Password>,
@@ -89,7 +82,6 @@ pub enum Command {
     GrantRole(String, String),
     /// Takes a role from a user.
     RevokeRole(String, String),
-    /// Adds a token.
     AddToken(Token),
     /// Removes a user's token of this name.
     RemoveToken(String, String),
@@ -105,7 +97,6 @@ impl Command {
     /// This command with [whole paths](Permission::with_whole_path). `holds` returns whether a role has
     /// a permission. Call it before proposing: the state machine takes every prefix as it is, so
     /// that the logs of earlier releases keep their meaning.
-    #[must_use]
     pub fn with_whole_paths(self, holds: impl Fn(&str, &Permission) -> bool) -> Self {
         match self {
             Self::Grant(role, permissions) => {
@@ -150,7 +141,6 @@ pub struct Listing {
 pub struct ListedUser {
     /// The user's roles, sorted.
     pub roles: Vec<String>,
-    /// Whether there is a password.
     pub has_password: bool,
     /// The user's tokens, sorted by name.
     pub tokens: Vec<ListedToken>,
@@ -159,7 +149,6 @@ pub struct ListedUser {
 /// A token, without its hash.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ListedToken {
-    /// The token's name.
     pub name: String,
     /// The expiry time in seconds since 1970.
     pub expires_s: Option<u64>,

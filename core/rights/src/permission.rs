@@ -14,9 +14,7 @@ const SHOWN_BYTES: usize = 120;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
-    /// Reading data.
     Read,
-    /// Changing data.
     Write,
     /// Receiving changes, with their values.
     Watch,
@@ -26,7 +24,6 @@ pub enum Kind {
 
 impl Kind {
     /// The name used in commands and messages.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Read => "read",
@@ -55,7 +52,6 @@ pub struct Permission {
     pub service: String,
     /// The prefix of the covered names. An empty prefix covers all.
     pub prefix: String,
-    /// The kind of request that is allowed.
     pub kind: Kind,
 }
 
@@ -75,32 +71,25 @@ pub enum Names<'a> {
 /// The permission that a request requires.
 #[derive(Clone, Copy, Debug)]
 pub struct Need<'a> {
-    /// The kind of request.
     pub kind: Kind,
-    /// The service that the request addresses.
     pub service: &'a str,
-    /// The names that the request accesses.
     pub names: Names<'a>,
 }
 
 impl Kind {
     /// The need of a request of this kind.
-    #[must_use]
     pub fn on<'a>(self, service: &'a str, names: Names<'a>) -> Need<'a> {
         Need { kind: self, service, names }
     }
 }
 
 impl Permission {
-    /// The right to everything.
-    #[must_use]
     pub fn everything() -> Self {
         Self { service: "*".into(), prefix: String::new(), kind: Kind::Admin }
     }
 
     /// This permission as it is stored for a path. Requests name a path with a final slash, so the
     /// prefix `/shop/` covers `/shop` and all below it, while `/shop` would cover `/shopping` too.
-    #[must_use]
     pub fn with_whole_path(&self) -> Self {
         if !["fs", "zookeeper"].contains(&self.service.as_str()) || self.prefix.is_empty() {
             return self.clone();
@@ -113,8 +102,6 @@ impl Permission {
         Self { prefix: if is_everything { String::new() } else { path }, ..self.clone() }
     }
 
-    /// Whether this permission allows a request that requires `need`.
-    #[must_use]
     pub fn covers(&self, need: Need<'_>) -> bool {
         let prefix = self.prefix.as_bytes();
         (self.kind == need.kind || self.kind == Kind::Admin)

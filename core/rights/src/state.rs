@@ -74,14 +74,11 @@ pub struct Standing {
     pub key: Option<Digest>,
     /// The keys that the user may read, by permissions and by rights to ranges.
     pub readable: KeySet,
-    /// The keys that the user may write.
     pub writable: KeySet,
-    /// The keys that the user may watch.
     pub watchable: KeySet,
 }
 
 impl Standing {
-    /// Whether the user may make a request that requires `need`.
     pub fn allows(&self, need: Need<'_>) -> bool {
         self.permissions.iter().any(|permission| permission.covers(need))
             || need.service == KV
@@ -113,7 +110,6 @@ impl Rights {
         self.users.get(user)?.password
     }
 
-    /// The owner of the token with this hash.
     pub fn bearer(&self, digest: &Digest) -> Option<&str> {
         self.bearers.get(digest).map(String::as_str)
     }

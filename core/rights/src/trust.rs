@@ -51,12 +51,10 @@ pub struct Authority {
     pub predecessor: Option<(String, String)>,
 }
 
-/// The owner of a recorded key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Holder {
     /// A member of the cluster, or a machine that is about to become one.
     Member {
-        /// The node's id.
         node: u64,
         /// The hosts in its certificate.
         hosts: Vec<String>,
@@ -67,7 +65,6 @@ pub enum Holder {
     },
     /// A machine that works for one service, and has no other right.
     Worker {
-        /// The service's name.
         service: String,
         /// An id that no other machine has had.
         id: u64,
@@ -76,7 +73,6 @@ pub enum Holder {
     },
     /// A laptop or an application.
     User {
-        /// The user's name.
         user: String,
         /// The end of the certificate, in seconds since 1970.
         expires_s: u64,
@@ -85,7 +81,6 @@ pub enum Holder {
 
 impl Holder {
     /// The common name in the holder's certificates.
-    #[must_use]
     pub fn name(&self) -> String {
         match self {
             Self::Member { .. } => NODE.into(),
@@ -95,7 +90,6 @@ impl Holder {
     }
 
     /// The role that a token must have to stand for this holder.
-    #[must_use]
     pub fn role(&self) -> Role {
         match self {
             Self::Member { .. } => Role::Member,
@@ -108,7 +102,6 @@ impl Holder {
 /// The kind of holder that a token admits.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Role {
-    /// A member.
     Member,
     /// A worker of this service.
     Worker(String),
@@ -192,7 +185,6 @@ pub enum TrustCommand {
 
 impl TrustCommand {
     /// The command for the log, with the proposer's time in seconds since 1970.
-    #[must_use]
     pub fn encode(&self, now_s: u64) -> Vec<u8> {
         let mut bytes = Vec::from([MARK]);
         synod_codec::encode(&(now_s, self), &mut bytes);

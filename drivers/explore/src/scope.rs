@@ -53,13 +53,11 @@ impl<E: Engine, I: Invariants<E> + Clone + Hash + Send + Sync + 'static> Folds<E
 /// A small cluster, and everything that may happen to it.
 #[derive(Clone, Debug)]
 pub struct Scope<E: Engine, I> {
-    /// The cluster's nodes.
     pub nodes: Vec<(NodeId, E::Config)>,
     /// The invariant checker in its initial state.
     pub invariants: I,
     /// The local users' requests. Each is made at most once, at any time.
     pub asks: Vec<Ask<E>>,
-    /// The delivery model for messages.
     pub network: Network,
     /// The maximum number of faults in one history.
     pub budget: Budget,
@@ -79,7 +77,6 @@ pub struct Scope<E: Engine, I> {
 /// A request that a local user may make.
 #[derive(Clone, Debug)]
 pub struct Ask<E: Engine> {
-    /// The request to submit to the engine.
     pub request: E::Request,
     /// The request as a [scenario](crate::Trail) command, with `*` for the node.
     pub words: String,
@@ -89,7 +86,6 @@ pub struct Ask<E: Engine> {
     pub is_for: fn(&E) -> bool,
 }
 
-/// A liveness goal.
 #[derive(Clone, Copy, Debug)]
 pub struct Goal<E> {
     /// Whether the goal is reached. Called only when all nodes are up.
@@ -98,7 +94,6 @@ pub struct Goal<E> {
     pub of: u64,
 }
 
-/// The delivery model for messages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Network {
     /// Each link preserves order. A crash closes the node's links: their messages are lost, and the

@@ -17,7 +17,6 @@ use crate::trail::{End, Followed, Impossible, Trail};
 #[derive(Clone)]
 pub struct Exploration(pub(crate) Arc<dyn Cluster>);
 
-/// The resource limits of a search.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// The number of threads.
@@ -28,7 +27,6 @@ pub struct Limits {
     pub time: Duration,
 }
 
-/// The result of a search.
 #[derive(Clone, Debug)]
 pub struct Findings {
     /// The number of distinct states.

@@ -48,7 +48,6 @@ pub(crate) struct Node<E: Engine> {
     pub(crate) held: HeldQueue<Effect<E>>,
 }
 
-/// A message in flight.
 pub(crate) struct Flight<E: Engine> {
     /// The node indices of the sender and the receiver.
     pub(crate) link: (u8, u8),
@@ -144,7 +143,6 @@ impl<H: Hasher> fmt::Write for Written<'_, H> {
 }
 
 impl<E: Explored, I: Hash> State<E, I> {
-    /// Mutable access to the node at this index.
     pub(crate) fn node(&mut self, at: usize) -> &mut Node<E> {
         Arc::make_mut(&mut self.nodes[at].node)
     }

@@ -26,10 +26,8 @@ pub struct Trail {
     pub end: End,
 }
 
-/// The failure of a history.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum End {
-    /// An invariant is violated.
     Broken(Violation),
     /// An invariant is violated in the fault-free continuation of the history.
     Late(Violation),
@@ -69,7 +67,6 @@ type Descriptions = Vec<(String, Vec<String>)>;
 pub struct Impossible {
     /// The command's index, from 0.
     pub command: usize,
-    /// The commands that are possible there.
     pub possible: Vec<String>,
 }
 

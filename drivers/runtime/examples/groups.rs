@@ -19,7 +19,6 @@ use synod_engine::{ClusterId, GroupId, NodeId, SmallMap};
 use synod_raft::{Config, Raft};
 use synod_runtime::{Handle, Node, NodeConfig, Oneshot, Seed, start_groups};
 
-/// A state machine that keeps a sum.
 #[derive(Clone, Copy, Default)]
 struct Sum(u64);
 

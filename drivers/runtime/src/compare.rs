@@ -119,7 +119,6 @@ impl Trust {
     }
 }
 
-/// Input for the core.
 pub(crate) enum Input {
     /// An operator has asked at this time for a comparison of all groups.
     Asked(std::time::Instant),

@@ -125,7 +125,6 @@ impl Founding {
     }
 
     /// The founding of the data directory `dir`, if it has one.
-    /// Fails if the file that names it cannot be read.
     pub fn stored(dir: &Path) -> io::Result<Option<FoundingId>> {
         Ok(file::read(dir)?.and_then(|state| state.stage.id()))
     }
@@ -136,7 +135,6 @@ impl Founding {
     }
 
     /// Lets the restored only member in `dir` start although its configured peers belong to the lost cluster.
-    /// Fails if the file cannot be written.
     pub fn waive(dir: &Path) -> io::Result<()> {
         file::write(dir, State::new(Stage::Unnamed))
     }

@@ -41,7 +41,6 @@ pub trait Outlets<E: Engine> {
     }
     /// Abort a task, if it was started and still runs.
     fn abort(&mut self, _: TaskId) {}
-    /// Deliver an event to the local user.
     fn emit(&mut self, event: E::Event);
     /// Observe a message that the engine is about to receive from itself. No action is required.
     fn to_self(&mut self, message: &E::Message) {
@@ -130,12 +129,10 @@ impl<E: Engine> Host<E> {
         self.is_stopped
     }
 
-    /// The engine that this host drives.
     pub fn engine(&self) -> &E {
         &self.engine
     }
 
-    /// The other members of the engine's group.
     pub fn others(&self) -> &[NodeId] {
         &self.others
     }
@@ -157,7 +154,6 @@ impl<E: Engine> Host<E> {
         self.timers.next()
     }
 
-    /// The deadline of `timer`, if it is set.
     pub fn due(&self, timer: E::Timer) -> Option<Instant> {
         self.timers.deadline(timer)
     }

@@ -179,7 +179,6 @@ impl Metrics {
         registry.register("commit_batch_entries", help, self.batch_entries.clone());
     }
 
-    /// Counts bytes that the group at `slot` sends to a peer.
     pub(crate) fn group_sent(&self, slot: GroupSlot, bytes: usize) {
         if let Some(counter) = self.group_bytes_out.get(slot.0) {
             counter.inc_by(bytes as u64);

@@ -64,7 +64,6 @@ pub(crate) const NO_GROUP: u32 = 0;
 /// Bytes of bulk data that are sent before other messages get a turn: 2.6 ms at 200 Mbit/s.
 const SLICE_BYTES: usize = 64 << 10;
 
-/// Kinds of frames.
 pub(crate) mod kind {
     pub(crate) const HELLO: u8 = 1;
     pub(crate) const WELCOME: u8 = 2;
@@ -147,7 +146,6 @@ pub(crate) struct Net {
 }
 
 impl Net {
-    /// Builds this node's hello.
     pub(crate) fn hello(&self, to: NodeId, purpose: Purpose) -> Hello {
         let Identity { cluster, node, incarnation, .. } = self.identity;
         Hello { cluster, from: node, to, incarnation, purpose }
@@ -194,7 +192,6 @@ impl Net {
         }
     }
 
-    /// Reports a measured round-trip time to `peer`.
     pub(crate) fn report_round_trip(&self, peer: NodeId, took: Duration) {
         self.round_trip.iter().for_each(|callback| callback(peer, took));
     }
@@ -246,7 +243,6 @@ impl Net {
         }
     }
 
-    /// Allocates a session number.
     pub(crate) fn session(&self) -> u64 {
         self.sessions.fetch_add(1, Ordering::Relaxed)
     }

@@ -203,7 +203,6 @@ async fn cluster(interval_ms: Option<u64>, prepare: impl Fn(&mut Member)) -> [Me
     members
 }
 
-/// Writes `note` at least once.
 async fn write(members: &[Member], note: &str) {
     let began = Instant::now();
     loop {

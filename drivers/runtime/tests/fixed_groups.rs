@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synod_consensus::Role;
-use synod_engine::{SmallMap, GroupId, NodeId};
+use synod_engine::{GroupId, NodeId, SmallMap};
 use synod_gossip::{self as gossip, Gossip};
 use synod_raft::Raft;
 use synod_runtime::{

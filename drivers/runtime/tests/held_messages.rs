@@ -28,7 +28,6 @@ impl Outlets<Raft> for Wire {
 }
 
 impl Wire {
-    /// The number of vote requests that `node` received.
     fn votes(&self, node: NodeId) -> usize {
         let asked = |(to, message): &&(NodeId, Message)| {
             *to == node && matches!(message, Message::Vote { .. })

@@ -90,7 +90,6 @@ async fn write(nodes: &[CountNode], commands: usize) {
     }
 }
 
-/// Memory of this process that is in use.
 fn resident_bytes() -> usize {
     let status = std::fs::read_to_string("/proc/self/statm").unwrap();
     let pages: usize = status.split(' ').nth(1).unwrap().parse().unwrap();

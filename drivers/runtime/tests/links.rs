@@ -13,7 +13,7 @@ use crate::members::change;
 use bytes::BytesMut;
 use synod_codec::frame;
 use synod_consensus::{Change, Contact, Index};
-use synod_engine::{SmallMap, GroupId, Incarnation, NodeId};
+use synod_engine::{GroupId, Incarnation, NodeId, SmallMap};
 use synod_raft::{Config, Raft};
 use synod_runtime::{Endpoints, NodeConfig, Oneshot, Resolver, Seed, StartError, start_at};
 use tempfile::TempDir;

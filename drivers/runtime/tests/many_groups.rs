@@ -447,7 +447,6 @@ async fn a_read_that_a_stop_leaves_unanswered_is_refused_and_a_write_unknown() {
     stopping.join().unwrap();
 }
 
-/// Bytes of all files of the log.
 fn log_bytes(cluster: &Cluster) -> u64 {
     let files = std::fs::read_dir(cluster.dirs[0].path().join("log")).unwrap();
     files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum()

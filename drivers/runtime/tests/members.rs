@@ -8,7 +8,7 @@ use crate::harness::{
     write,
 };
 use synod_consensus::{Change, Contact, Outcome, Refusal, Role};
-use synod_engine::{SmallMap, NodeId};
+use synod_engine::{NodeId, SmallMap};
 use synod_runtime::{NodeConfig, Operation};
 use tempfile::TempDir;
 

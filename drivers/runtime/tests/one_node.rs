@@ -336,7 +336,6 @@ async fn bounds_that_contradict_each_other_are_refused_before_anything_is_made()
     assert!(!home.exists());
 }
 
-/// The node's metrics as text.
 fn metrics(node: &LineNode) -> String {
     let mut text = String::new();
     prometheus_client::encoding::text::encode(&mut text, &node.metrics)

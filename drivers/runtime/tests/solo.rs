@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use crate::faulty_disk::Rig;
 use bytes::BytesMut;
 use synod_codec::frame;
-use synod_engine::{SmallMap, ClusterId, Incarnation, NodeId, Token};
+use synod_engine::{ClusterId, Incarnation, NodeId, SmallMap, Token};
 use synod_gossip::{self as gossip, Gossip};
 use synod_paxos::Ballot;
 use synod_paxos::basic::{self, Event, Message, Paxos, Record, Request};
@@ -68,7 +68,6 @@ impl Member {
         self.node.request(Token(token), Request::Propose(value.into())).unwrap();
     }
 
-    /// The next event.
     fn event(&self) -> Event {
         let deadline = Instant::now() + TIMEOUT;
         loop {
@@ -184,7 +183,6 @@ fn promise(round: u64) -> Message {
     Message::Promise { ballot: ballot(round), accepted: None }
 }
 
-/// Waits until `holds`.
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let begin = Instant::now();
     while !holds() {

@@ -27,7 +27,6 @@ fn bytes(hex: &str) -> Vec<u8> {
     (0..hex.len()).step_by(2).map(digits).collect()
 }
 
-/// The bytes of the next frame of a peer.
 fn next_bytes(stream: &mut TcpStream) -> Vec<u8> {
     let mut frame = vec![0; 4];
     stream.read_exact(&mut frame).expect("the peer hung up");
@@ -38,7 +37,6 @@ fn next_bytes(stream: &mut TcpStream) -> Vec<u8> {
     frame
 }
 
-/// The next frame of a peer.
 fn next(stream: &mut TcpStream) -> Frame {
     frame::read(&mut BytesMut::from(&next_bytes(stream)[..]), 1 << 20).unwrap().unwrap()
 }

@@ -17,29 +17,23 @@ use crate::{ClientId, Rng};
 /// A crash destroys the app, and [`start`](Self::start) creates a new one at each start. Data that
 /// must survive belongs in blobs.
 pub trait App<E: Engine>: Sized {
-    /// The app's configuration.
     type Config;
-    /// A client's request.
     type Call;
-    /// The response to a client.
     type Answer;
 
     /// Creates the app when the node starts, after the engine was rebuilt and before its first
     /// input.
     fn start(config: &Self::Config, context: &mut AppContext<'_, E, Self>) -> Self;
 
-    /// Handles an event from the engine.
     fn event(&mut self, context: &mut AppContext<'_, E, Self>, event: E::Event);
 
     /// Runs a task for the engine. Submit [`Input::TaskDone`] when it is done.
     fn task(&mut self, context: &mut AppContext<'_, E, Self>, id: TaskId, task: E::Task);
 
-    /// Aborts a task for the engine.
     fn abort(&mut self, context: &mut AppContext<'_, E, Self>, id: TaskId) {
         let _ = (context, id);
     }
 
-    /// Handles a client's request.
     fn call(&mut self, context: &mut AppContext<'_, E, Self>, caller: Caller, call: Self::Call);
 
     /// Handles a timer set by [`AppContext::alarm`].
@@ -61,9 +55,7 @@ pub trait App<E: Engine>: Sized {
 /// Identifies a client and one of its calls.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Caller {
-    /// The calling client.
     pub client: ClientId,
-    /// The call's number.
     pub call: u64,
 }
 
@@ -80,7 +72,6 @@ impl<E: Engine, A: App<E>> AppContext<'_, E, A> {
         self.node.id
     }
 
-    /// The number of times that this node has started.
     pub fn start_count(&self) -> u32 {
         self.node.start_count
     }
@@ -95,7 +86,6 @@ impl<E: Engine, A: App<E>> AppContext<'_, E, A> {
         &mut self.world.rng.apps
     }
 
-    /// Queues an input for the engine.
     pub fn submit(&mut self, input: Input<E>) {
         self.node.inbox.push_back(self.payloads.store_input(input));
     }
@@ -110,7 +100,6 @@ impl<E: Engine, A: App<E>> AppContext<'_, E, A> {
         );
     }
 
-    /// Queues a request for the engine.
     pub fn request(&mut self, token: Token, request: E::Request) {
         self.submit(Input::Request { token, request });
     }

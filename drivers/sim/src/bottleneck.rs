@@ -29,7 +29,6 @@ impl FlowId {
     }
 }
 
-/// The reason why a link does not take a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Dropped {
     TooLarge,
@@ -57,7 +56,6 @@ pub(crate) struct Bottleneck {
 }
 
 impl Bottleneck {
-    /// Whether a packet is being sent.
     pub(crate) fn is_busy(&self) -> bool {
         !self.flows.is_empty()
     }

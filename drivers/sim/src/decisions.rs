@@ -149,20 +149,10 @@ pub enum DecisionsError {
     Missing(&'static str),
     /// A value is not a number.
     #[error("line {stream:?}: {word:?} is not a number")]
-    Number {
-        /// The name of the line.
-        stream: &'static str,
-        /// The invalid text.
-        word: String,
-        /// The parse error.
-        source: ParseIntError,
-    },
+    Number { stream: &'static str, word: String, source: ParseIntError },
     /// More draws than any run makes.
     #[error("line {stream:?} has more than {MAX_DRAWS} draws")]
-    TooLong {
-        /// The name of the line.
-        stream: &'static str,
-    },
+    TooLong { stream: &'static str },
 }
 
 #[cfg(test)]

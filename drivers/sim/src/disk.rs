@@ -114,7 +114,6 @@ impl Disk {
         Position(self.reported_synced)
     }
 
-    /// Whether everything written has been reported durable.
     #[inline]
     pub(crate) fn is_clean(&self) -> bool {
         self.reported_synced == self.written().0

@@ -8,24 +8,17 @@ use crate::Rng;
 /// A range of times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// The shortest time.
     pub low: Duration,
-    /// The longest time.
     pub high: Duration,
 }
 
 impl Span {
-    /// No time.
     pub const NONE: Self = Self::micros(0, 0);
 
-    /// A duration between `low` and `high` microseconds.
-    #[must_use]
     pub const fn micros(low: u64, high: u64) -> Self {
         Self { low: Duration::from_micros(low), high: Duration::from_micros(high) }
     }
 
-    /// A duration between `low` and `high` milliseconds.
-    #[must_use]
     pub const fn millis(low: u64, high: u64) -> Self {
         Self { low: Duration::from_millis(low), high: Duration::from_millis(high) }
     }
@@ -74,7 +67,6 @@ pub struct Often {
 }
 
 impl Often {
-    /// A frequency of zero: the fault is disabled in every run.
     pub const NEVER: Self = Self { runs_ppm: 0, gap: Span::NONE, length: Span::NONE };
 
     fn draw(self, rng: &mut Rng) -> Option<Recurring> {
@@ -133,7 +125,6 @@ pub struct Mix {
     pub swizzle: Often,
     /// Crashes; the length is the time until the restart.
     pub crash: Often,
-    /// Node pauses.
     pub pause: Often,
     /// Maximum time that a batch of inputs keeps a node busy, drawn per run.
     pub busy: Span,
@@ -151,7 +142,6 @@ pub struct Mix {
     pub step: Often,
     /// The usual time of a sync, drawn per node.
     pub sync: Span,
-    /// Disks that stall.
     pub stall: Often,
     /// Disks that fill up and have space again.
     pub full: Often,
@@ -162,7 +152,6 @@ pub struct Mix {
 }
 
 impl Mix {
-    /// The faults of one run.
     pub(crate) fn draw(&self, rng: &mut Rng) -> Faults {
         Faults {
             delay: self.delay,

@@ -28,13 +28,11 @@ pub(crate) struct Incarnations {
 
 #[derive(Clone, Copy, Debug)]
 struct Wiped {
-    /// The number of wipes.
     times: u64,
     incarnation: Incarnation,
 }
 
 impl Incarnations {
-    /// A node's current incarnation.
     pub(crate) fn incarnation(&self, node: u32) -> Incarnation {
         self.wiped.get(&node).map_or(FIRST, |wiped| wiped.incarnation)
     }

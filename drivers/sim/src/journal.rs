@@ -11,26 +11,53 @@ use crate::driver::Slot;
 /// Messages are numbered from 1 in the order of sending. Every message has a `Sent` entry, and a
 /// `Delivered` or `Lost` entry with the same `id` once it is no longer in flight.
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum Entry<E: Engine> {
     /// A node started, or restarted from its disk.
-    Started { node: NodeId },
+    Started {
+        node: NodeId,
+    },
     /// A node crashed, and `lost` this number of records that were not durable.
-    Crashed { node: NodeId, lost: u64 },
+    Crashed {
+        node: NodeId,
+        lost: u64,
+    },
     /// A node wrote a record, which is not durable yet.
-    Wrote { node: NodeId, record: E::Record },
+    Wrote {
+        node: NodeId,
+        record: E::Record,
+    },
     /// A message left its sender, or was duplicated.
-    Sent { id: u64, from: NodeId, to: NodeId, message: E::Message },
-    /// A message reached its receiver.
-    Delivered { id: u64, from: NodeId, to: NodeId, message: E::Message },
-    /// A message was lost.
-    Lost { id: u64, from: NodeId, to: NodeId, message: E::Message },
-    /// A timer fired.
-    Fired { node: NodeId, timer: E::Timer },
+    Sent {
+        id: u64,
+        from: NodeId,
+        to: NodeId,
+        message: E::Message,
+    },
+    Delivered {
+        id: u64,
+        from: NodeId,
+        to: NodeId,
+        message: E::Message,
+    },
+    Lost {
+        id: u64,
+        from: NodeId,
+        to: NodeId,
+        message: E::Message,
+    },
+    Fired {
+        node: NodeId,
+        timer: E::Timer,
+    },
     /// An engine reported an event to its local user.
-    Emitted { node: NodeId, event: E::Event },
-    /// An engine started a task.
-    TaskStarted { node: NodeId, task: E::Task },
+    Emitted {
+        node: NodeId,
+        event: E::Event,
+    },
+    TaskStarted {
+        node: NodeId,
+        task: E::Task,
+    },
     /// An invariant was violated under manual control, where the run continues.
     Violated(Violation),
 }
@@ -112,7 +139,6 @@ impl Journal {
 /// The kind of a [`TextEntry`]. The variants are those of [`Entry`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "documented on `Entry`")]
 pub enum EntryKind {
     Started,
     Crashed,
@@ -130,7 +156,6 @@ pub enum EntryKind {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct TextEntry {
-    /// The variant of the entry.
     pub kind: EntryKind,
     /// The node concerned: the sender of a sent message, and otherwise the receiver.
     pub node: Option<NodeId>,
@@ -141,8 +166,6 @@ pub struct TextEntry {
 }
 
 impl<E: Engine> Entry<E> {
-    /// Formats the contents of this entry.
-    #[must_use]
     pub fn to_text(&self) -> TextEntry {
         use EntryKind as Kind;
         match self {
@@ -179,7 +202,6 @@ fn remote(kind: EntryKind, node: NodeId, id: u64, peer: NodeId, text: &dyn Displ
 
 /// The name by which commands select a timer: its debug form in lower case, without spaces. The
 /// timer `()` is called `timer`.
-#[must_use]
 pub fn timer_name(timer: &dyn std::fmt::Debug) -> String {
     let name = format!("{timer:?}").to_lowercase().replace(' ', "");
     if name == "()" { "timer".into() } else { name }

@@ -1,6 +1,5 @@
 //! Sessions between nodes: first in, first out, until a loss ends them.
 
-/// The way a message takes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Route {
     Datagram,

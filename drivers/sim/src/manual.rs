@@ -84,7 +84,6 @@ where
     }
 
     /// Runs the checks of the whole state, which a seeded run makes periodically.
-    /// Errors: the [`Violation`].
     pub fn check_state(&mut self) -> Result<(), Violation> {
         self.typed.check_state()
     }
@@ -154,12 +153,10 @@ where
         }
     }
 
-    /// Lets a paused node process its queued inputs.
     pub fn resume(&mut self, node: NodeId) {
         self.driver().resume(node);
     }
 
-    /// Whether a node under manual control is paused.
     pub fn is_paused(&self, node: NodeId) -> bool {
         self.world.index(node).is_some_and(|node| self.nodes[node as usize].busy_until != 0)
     }

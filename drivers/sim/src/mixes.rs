@@ -232,7 +232,6 @@ impl Mix {
         Self::BAD_CLOCKS,
     ];
 
-    /// The mix called `name`, if there is one.
     pub fn named(name: &str) -> Option<Self> {
         Self::NAMED.into_iter().find(|mix| mix.name == name)
     }

@@ -9,7 +9,6 @@ use crate::faults::Faults;
 use crate::incarnations::Incarnations;
 use crate::rng::mix;
 
-/// The current state of the network.
 #[derive(Debug, Default)]
 pub(crate) struct Network {
     partition: Option<Cut>,

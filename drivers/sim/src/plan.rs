@@ -9,9 +9,7 @@ use crate::{Decisions, Mix, Observer};
 pub struct Plan {
     /// Determines the run, with the engines and the code.
     pub seed: u64,
-    /// The mix from which faults are drawn.
     pub mix: Mix,
-    /// The transport for messages.
     pub transport: Transport,
     /// The run ends after this many events: engine inputs (except flushes), syncs, faults, and
     /// client calls and answers.
@@ -58,7 +56,6 @@ impl Plan {
     }
 }
 
-/// The delivery model for messages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Transport {
     /// Each message travels according to its class. Every pair of nodes has a link, whose sessions

@@ -52,7 +52,6 @@ pub(crate) enum Due {
     Client(u32),
 }
 
-/// The kinds of recurring faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum FaultKind {
     Crash,
@@ -96,7 +95,6 @@ impl Queue {
         self.heap.iter().map(|entry| ((entry.key >> 64) as u64, entry.key as u64, entry.due))
     }
 
-    /// Removes the entry with this number.
     pub(crate) fn remove(&mut self, number: u64) -> Option<Due> {
         if self.heap.peek().is_some_and(|first| first.key as u64 == number) {
             return self.heap.pop().map(|first| first.due);

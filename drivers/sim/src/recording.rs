@@ -59,7 +59,6 @@ pub struct Frame {
 /// The state of a node after a step.
 #[derive(Clone, Debug)]
 pub struct NodeFrame {
-    /// The node.
     pub id: NodeId,
     /// The engine's view as text. `None` if the node is down.
     pub summary: Option<String>,

@@ -89,17 +89,14 @@ impl<E> Log for E where
 }
 
 impl<S: StateMachine, D: Duties<S>> Replica<S, D> {
-    /// The current state.
     pub fn state(&self) -> &S {
         self.log.replica.state()
     }
 
-    /// The last entry that was applied.
     pub fn applied(&self) -> Index {
         self.log.replica.applied()
     }
 
-    /// This node's role in its group.
     pub fn role(&self) -> Role {
         self.log.leadership.role
     }

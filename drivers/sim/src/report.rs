@@ -6,16 +6,12 @@ use std::time::Duration;
 
 use synod_engine::{Corrupt, NodeId, Sometimes, Violation};
 
-/// The result of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Report {
     /// The seed that reproduces the run.
     pub seed: u64,
-    /// The name of the run's fault mix.
     pub mix: &'static str,
-    /// The run's verdict.
     pub verdict: Verdict,
-    /// The number of events.
     pub events: u64,
     /// The run's duration in virtual time.
     pub elapsed: Duration,
@@ -27,12 +23,10 @@ pub struct Report {
     pub counts: Counts,
 }
 
-/// The outcome of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// All checks passed.
     Sound,
-    /// An invariant was broken.
     Violated(Violation),
     /// A node could not be rebuilt from its records.
     Corrupt(NodeId, Corrupt),
@@ -50,7 +44,6 @@ pub enum Verdict {
 /// The category of a verdict. Verdicts of one category are investigated in the same way.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Kind {
-    /// All checks passed.
     Ok,
     /// No result. Must never be treated as [`Ok`](Self::Ok).
     Undecided,
@@ -66,7 +59,6 @@ pub enum Kind {
 
 impl Kind {
     /// The lower-case name of this kind of verdict, such as `liveness`.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Ok => "ok",
@@ -81,7 +73,6 @@ impl Kind {
 
 impl Verdict {
     /// Whether all checks passed.
-    #[must_use]
     #[inline]
     pub fn is_sound(&self) -> bool {
         *self == Self::Sound
@@ -99,8 +90,6 @@ impl Verdict {
         })
     }
 
-    /// The verdict's category.
-    #[must_use]
     pub fn kind(&self) -> Kind {
         match self {
             Self::Sound => Kind::Ok,
@@ -114,7 +103,6 @@ impl Verdict {
 
     /// The verdict's kind and the broken invariant, if any. Shrinking a failure preserves this
     /// name.
-    #[must_use]
     pub fn name(&self) -> String {
         match self {
             Self::Violated(violation) => {
@@ -134,29 +122,20 @@ impl From<Result<(), Violation>> for Verdict {
 /// Counts of the faults, deliveries and syncs in a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Messages that reached a node.
     pub delivered: u64,
     /// Lost messages, including client calls and answers.
     pub lost: u64,
-    /// Datagrams that came twice.
     pub duplicated: u64,
-    /// Sessions that ended.
     pub sessions_lost: u64,
-    /// Partitions that began.
     pub partitions: u64,
-    /// Links that were clogged.
     pub clogs: u64,
     /// Rounds in which links were clogged one by one and released in another order.
     pub swizzles: u64,
-    /// Nodes that crashed.
     pub crashes: u64,
-    /// Nodes that paused.
     pub pauses: u64,
     /// Clocks that jumped ahead.
     pub clock_steps: u64,
-    /// Disks that stalled.
     pub stalls: u64,
-    /// Disks that filled up.
     pub full_disks: u64,
     /// Nodes that lost all their data.
     pub wipes: u64,
@@ -169,15 +148,12 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// Adds the counts of another run.
     pub fn merge(&mut self, other: &Self) {
         for ((_, mine), (_, theirs)) in self.fields_mut().into_iter().zip(other.fields()) {
             *mine += theirs;
         }
     }
 
-    /// All counts, by name.
-    #[must_use]
     pub fn fields(&self) -> [(&'static str, u64); 16] {
         let mut copy = *self;
         copy.fields_mut().map(|(name, count)| (name, *count))

@@ -27,17 +27,14 @@ enum Mode {
 }
 
 impl Rng {
-    /// Creates a stream that is determined by `seed`.
     pub fn new(seed: u64) -> Self {
         Self { random: Random::new(seed), mode: Mode::Draw }
     }
 
-    /// Like [`new`](Self::new), but records the draws.
     pub fn recording(seed: u64) -> Self {
         Self { random: Random::new(seed), mode: Mode::Record(Vec::new()) }
     }
 
-    /// Creates a stream that replays `draws`.
     pub fn replaying(draws: Vec<u64>) -> Self {
         Self { random: Random::new(0), mode: Mode::Replay { draws, next: 0 } }
     }
@@ -96,7 +93,6 @@ impl Rng {
         }
     }
 
-    /// 64 random bits.
     pub fn bits(&mut self) -> u64 {
         match self.mode {
             Mode::Draw => self.random.bits(),

@@ -10,7 +10,6 @@ use crate::{App, Decisions, Report, Sim, Step, Verdict, Workload, parting};
 /// A finished run.
 #[derive(Clone, Debug)]
 pub struct Run {
-    /// The run's result.
     pub report: Report,
     /// The text trace, if the plan asked for it.
     pub trace: Option<String>,
@@ -23,7 +22,6 @@ pub struct Run {
 impl Run {
     /// Compares this run with its repetition `again`. Returns the report, with the point of
     /// divergence as the verdict if they differ. Both runs should have kept their steps.
-    #[must_use]
     pub fn and_again(self, again: &Self) -> Report {
         let (one, two) = (self.report, &again.report);
         let parting = parting(&self.steps, &again.steps);
@@ -41,7 +39,6 @@ where
     W: Workload<E, A>,
 {
     /// Collects all data recorded about the run so far.
-    #[must_use]
     pub fn made(&self) -> Run {
         self.world.made()
     }

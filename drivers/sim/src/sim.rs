@@ -222,12 +222,10 @@ where
         }
     }
 
-    /// The verdict so far.
     pub fn verdict(&self) -> &Verdict {
         &self.world.verdict
     }
 
-    /// The report of the run so far.
     pub fn report(&self) -> Report {
         self.world.report()
     }
@@ -288,12 +286,10 @@ where
         self.typed.nodes.iter().filter_map(TypedNode::running)
     }
 
-    /// The clients.
     pub fn workload(&self) -> &W {
         &self.typed.workload
     }
 
-    /// Mutable access to the clients.
     pub fn workload_mut(&mut self) -> &mut W {
         &mut self.typed.workload
     }

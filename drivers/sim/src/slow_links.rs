@@ -43,12 +43,9 @@ impl LinkLimits {
     }
 }
 
-/// A direction of a node's link to the network.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LinkDirection {
-    /// From the node.
     Outbound,
-    /// Towards the node.
     Inbound,
 }
 
@@ -79,7 +76,6 @@ impl SlowLinks {
         &mut self.bottlenecks[node as usize][direction as usize]
     }
 
-    /// Restores full speed on all links.
     pub(crate) fn restore_all(&mut self) {
         self.bottlenecks.iter_mut().flatten().for_each(|bottleneck| bottleneck.limits = None);
         self.victim = None;

@@ -103,7 +103,6 @@ impl Driver<'_> {
         }
     }
 
-    /// Dispatches an effect by its kind.
     fn perform(&mut self, node: u32, effect: AnyEffect) {
         let state = &mut self.nodes[node as usize];
         match effect {

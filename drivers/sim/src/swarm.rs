@@ -16,7 +16,6 @@ use crate::tally::Tally;
 /// A batch of runs, one per seed.
 #[derive(Clone, Debug)]
 pub struct Swarm {
-    /// The seeds to run.
     pub seeds: Range<u64>,
     /// The number of threads.
     pub jobs: NonZeroUsize,
@@ -85,9 +84,7 @@ impl Swarm {
 /// The combined results of many runs.
 #[derive(Clone, Debug, Default)]
 pub struct Summary {
-    /// The number of runs.
     pub runs: u64,
-    /// The total number of events.
     pub events: u64,
     /// The reports of the failed runs, ordered by seed.
     pub failures: Vec<Report>,
@@ -95,7 +92,6 @@ pub struct Summary {
     pub sometimes: Sometimes,
     /// Counts of faults and deliveries.
     pub counts: Counts,
-    /// Statistics for each fault mix, by name.
     pub mixes: BTreeMap<&'static str, Tally>,
 }
 
@@ -105,7 +101,6 @@ impl Summary {
         points.iter().copied().filter(|point| self.sometimes.count(point) == 0).collect()
     }
 
-    /// The most severe kind of verdict among the runs.
     pub fn worst(&self) -> Kind {
         self.failures.iter().map(|report| report.verdict.kind()).max().unwrap_or(Kind::Ok)
     }

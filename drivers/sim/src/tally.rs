@@ -7,17 +7,11 @@ use crate::report::Report;
 /// Runs under one mix of faults.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tally {
-    /// The number of runs.
     pub runs: u64,
-    /// The number of failed runs.
     pub failures: u64,
-    /// Events of a run.
     pub events: Spread,
-    /// Messages that reached a node in a run.
     pub delivered: Spread,
-    /// Virtual seconds of a run.
     pub virtual_seconds: Spread,
-    /// Milliseconds that a run took.
     pub wall_ms: Spread,
 }
 
@@ -61,13 +55,11 @@ impl Spread {
     }
 
     /// The mean; 0 for an empty series.
-    #[must_use]
     pub fn mean(&self) -> f64 {
         self.sum / self.count.max(1.0)
     }
 
     /// The standard deviation; 0 for an empty series.
-    #[must_use]
     pub fn deviation(&self) -> f64 {
         (self.squares / self.count.max(1.0) - self.mean() * self.mean()).max(0.0).sqrt()
     }

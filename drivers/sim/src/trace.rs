@@ -9,7 +9,6 @@ use crate::plan::Plan;
 use crate::recording::Observer;
 use crate::rng::mix;
 
-/// The trace of a run.
 pub(crate) struct Trace {
     hash: u64,
     text: Option<String>,
@@ -27,7 +26,6 @@ pub(crate) struct Trace {
 pub struct Step {
     /// The virtual time of the event.
     pub at: Duration,
-    /// The affected node, if any.
     pub node: Option<NodeId>,
     /// The kind of the event and its details, packed into one number.
     pub what: u64,

@@ -35,7 +35,6 @@ pub(crate) struct World {
     /// The nodes that changed since the last frame, if the run is recorded.
     pub(crate) changed_nodes: Option<Vec<u32>>,
     pub(crate) now: u64,
-    /// The number of events so far.
     pub(crate) events: u64,
     pub(crate) queue: Queue,
     pub(crate) ids: Vec<NodeId>,
@@ -58,7 +57,6 @@ pub(crate) struct World {
     calls: u64,
 }
 
-/// A message in flight.
 pub(crate) struct Flight {
     pub(crate) from: u32,
     pub(crate) to: u32,

@@ -21,14 +21,12 @@ pub struct Tls(Infallible);
 #[derive(Debug)]
 pub(crate) enum Session {}
 
-#[allow(missing_docs, reason = "see the crate with its feature")]
 impl Pem {
     pub fn of_group(_: &[[u8; 32]]) -> Result<Self, ErrorMessage> {
         Err("this program was built without TLS".into())
     }
 }
 
-#[allow(missing_docs, reason = "see the crate with its feature")]
 impl Tls {
     pub fn client(_: Files) -> io::Result<Self> {
         let why = "this program was built without TLS; `cargo build --release -p synod` has it";

@@ -16,7 +16,6 @@ const HANDSHAKE: [u8; 2] = [22, 3];
 /// Time that a refused client has to read the final message.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// The reason why a connection was not accepted.
 #[derive(Debug)]
 pub enum Refused {
     /// The client disconnected.
@@ -44,7 +43,6 @@ impl Refused {
 
 /// Accepts a connection, with the node's `tls` if it has any. Waits for the client, so apply a
 /// timeout.
-/// Fails with [`Refused`].
 pub async fn accept(tls: Option<&Tls>, mut socket: TcpStream) -> Result<Stream, Refused> {
     let mut first = [0; 2];
     loop {

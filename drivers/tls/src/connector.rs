@@ -220,7 +220,6 @@ impl Connector {
         SCOPED.sync_scope(self, work)
     }
 
-    /// The TLS settings, if any.
     pub fn tls(&self) -> Option<&Tls> {
         self.tls.as_ref()
     }

@@ -19,7 +19,6 @@ impl Credential {
     /// The prefix of a credential on a connection. Read as a frame length, it exceeds every limit.
     pub const MARK: [u8; 4] = *b"AUTH";
 
-    /// Creates a credential from a user name and password.
     pub fn password(user: impl Into<String>, password: impl Into<String>) -> Self {
         Self::Password(user.into(), password.into())
     }
@@ -39,7 +38,6 @@ impl Credential {
         }
     }
 
-    /// Parses the value of an `Authorization` header.
     pub fn from_header(value: &[u8]) -> Option<Self> {
         let (scheme, rest) = str::from_utf8(value).ok()?.split_once(' ')?;
         if scheme.eq_ignore_ascii_case("bearer") {
@@ -62,7 +60,6 @@ impl Credential {
     }
 
     /// Reads what follows the mark: the value of the header.
-    /// Errors: an I/O error of the stream.
     pub async fn read_header(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
         let mut header = vec![0; stream.read_u16_le().await?.into()];
         stream.read_exact(&mut header).await?;

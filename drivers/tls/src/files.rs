@@ -93,7 +93,6 @@ pub struct Certificate {
     pub name: String,
     /// The serial number, which revocation lists refer to.
     pub serial: Vec<u8>,
-    /// The expiry time.
     pub expires: SystemTime,
 }
 

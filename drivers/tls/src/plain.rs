@@ -79,7 +79,6 @@ impl PlainAccess {
     }
 
     /// The [installed](Self::install) rule, else that of [the environment](PlainSettings::from_environment).
-    #[must_use]
     pub fn current() -> Self {
         // Faulty variables open nothing. The program `synod` reports them at its start.
         let of_environment =
@@ -92,14 +91,11 @@ impl PlainAccess {
         *lock(&INSTALLED) = Some(self);
     }
 
-    /// The settings.
-    #[must_use]
     pub fn settings(&self) -> &PlainSettings {
         &self.0.settings
     }
 
     /// Whether strangers are served.
-    #[must_use]
     pub fn is_insecure(&self) -> bool {
         self.0.settings.insecure
     }
@@ -173,7 +169,6 @@ impl PlainAccess {
     }
 
     /// Whether the caller is the process's own user, root, or one of `local_users`.
-    #[must_use]
     pub fn is_owner(&self, source: Source) -> bool {
         matches!(source, Source::User(uid) if uid == 0 || uid == own_uid() || self.0.uids.contains(&uid))
     }
@@ -206,7 +201,6 @@ impl PlainAccess {
     }
 
     /// Whether such a caller may use the protocol and the routes of nodes, which give all data.
-    #[must_use]
     pub fn admits_as_node(&self, relation: Relation) -> bool {
         relation != Relation::Stranger || self.is_insecure() && !self.protects_any()
     }
@@ -261,7 +255,6 @@ impl PlainAccess {
     }
 
     /// Whether a login guards the data of any service.
-    #[must_use]
     pub fn protects_any(&self) -> bool {
         !lock(&self.0.protected).is_empty()
     }
@@ -269,7 +262,6 @@ impl PlainAccess {
 
 impl Stranger {
     /// The text after [`DENIED`].
-    #[must_use]
     pub fn reason(&self) -> String {
         let source = self.0;
         let way_in = match source {

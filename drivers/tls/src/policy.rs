@@ -8,9 +8,7 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Policy {
-    /// Whether TLS 1.2 is refused.
     pub refuses_tls12: bool,
-    /// Whether TLS 1.3 is refused.
     pub refuses_tls13: bool,
     /// The allowed cipher suites of TLS 1.2, by their IANA names. `None` allows all.
     pub tls12_suites: Option<Vec<String>>,

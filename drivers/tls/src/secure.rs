@@ -192,7 +192,6 @@ impl Tls {
     }
 
     /// Whether these are the settings of a [node](Self::node).
-    #[must_use]
     pub fn is_node(&self) -> bool {
         self.0.usage == Usage::Node
     }
@@ -219,7 +218,6 @@ impl Tls {
     }
 
     /// The policy for plain connections.
-    #[must_use]
     pub fn mode(&self) -> Mode {
         self.0.mode.unwrap_or_default()
     }
@@ -230,19 +228,16 @@ impl Tls {
 
     /// The certificate that expires first, among the authorities' and all in this side's chains. One
     /// that renews itself counts only if its renewal is overdue.
-    #[must_use]
     pub fn first_to_expire(&self) -> Certificate {
         first_to_expire(&self.configs()).certificate.clone()
     }
 
     /// Whether [that certificate](Self::first_to_expire) is an authority's, or an intermediate one.
-    #[must_use]
     pub fn authority_expires_first(&self) -> bool {
         first_to_expire(&self.configs()).is_authority
     }
 
     /// Whether the [public certificate](Policy::public) is for this host name.
-    #[must_use]
     pub fn has_public_for(&self, host: &str) -> bool {
         self.configs().has_public_for(host)
     }
@@ -255,25 +250,21 @@ impl Tls {
     }
 
     /// All certificates that a node has found in its lists since its start, or [was given](Self::revoke).
-    #[must_use]
     pub fn revocations(&self) -> Vec<CertificateId> {
         self.0.screen.revoked(|revoked| revoked.iter().copied().collect())
     }
 
     /// The number of [revocations](Self::revocations). It never falls.
-    #[must_use]
     pub fn revocation_count(&self) -> usize {
         self.0.screen.revoked(std::collections::BTreeSet::len)
     }
 
     /// Whether clients accept its own certificate for this host name or IP address.
-    #[must_use]
     pub fn is_for(&self, host: &str) -> bool {
         self.configs().is_for(host)
     }
 
     /// The number of certificates in the revocation lists.
-    #[must_use]
     pub fn revoked(&self) -> usize {
         self.configs().revoked
     }

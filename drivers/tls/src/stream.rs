@@ -52,7 +52,6 @@ impl Stream {
 
     /// Waits for `count` bytes, and returns at least that many without consuming them. Returns
     /// fewer at the end of the stream. Cancel safe.
-    /// Errors: an error of the connection.
     pub async fn peek(&mut self, count: usize) -> io::Result<&[u8]> {
         let mut chunk = [0; PEEK_BYTES];
         while self.peeked.len() < count {
@@ -97,7 +96,6 @@ impl Stream {
         *self.source.get_or_init(|| Source::of(self.socket()))
     }
 
-    /// Whether the connection uses TLS.
     pub fn is_secure(&self) -> bool {
         matches!(self.kind, Kind::Secure(_))
     }
@@ -227,7 +225,6 @@ pub(crate) trait Duplex: Read + Write + Send {}
 
 impl<T: Read + Write + Send> Duplex for T {}
 
-/// A blocking connection.
 pub struct Blocking {
     pub(crate) socket: std::net::TcpStream,
     /// TLS, over a copy of the socket.
@@ -240,13 +237,11 @@ impl Blocking {
         &self.socket
     }
 
-    /// Whether the connection uses TLS.
     pub fn is_secure(&self) -> bool {
         self.secure.is_some()
     }
 
     /// Hands all of `bytes` to the system.
-    /// Errors: an I/O error of the connection.
     pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         let Some(secure) = &mut self.secure else { return self.socket.write_all(bytes) };
         secure.write_all(bytes)?;

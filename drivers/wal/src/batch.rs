@@ -25,20 +25,17 @@ pub struct Batch {
     max_record_bytes: usize,
 }
 
-/// A record that is too long; it was not appended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 #[error(
     "a record of {size_bytes} bytes where at most {max_bytes} are allowed; nothing was appended"
 )]
 pub struct RecordTooLarge {
-    /// The length of the record's payload, in bytes.
     pub size_bytes: usize,
     /// The bound: [`Options::max_record_bytes`](crate::Options::max_record_bytes).
     pub max_bytes: usize,
 }
 
 impl Batch {
-    /// An empty batch for records of up to `max_record_bytes`.
     pub(crate) fn new(max_record_bytes: usize) -> Self {
         let bytes = vec![0; BATCH_HEADER_BYTES];
         Self { bytes, start: BATCH_HEADER_BYTES, records: 0, max_record_bytes }
@@ -84,20 +81,16 @@ impl Batch {
         Ok(())
     }
 
-    /// The number of records in the batch.
-    #[must_use]
     pub fn records(&self) -> usize {
         self.records
     }
 
     /// Whether there is nothing to sync.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.records == 0
     }
 
     /// The size of the batch's records in the log, in bytes.
-    #[must_use]
     pub fn size_bytes(&self) -> usize {
         self.bytes.len() - self.start
     }

@@ -15,7 +15,6 @@ pub(crate) struct Place {
     pub(crate) offset: u64,
 }
 
-/// The location and description of corruption.
 pub(crate) struct Damage {
     pub(crate) place: Place,
     pub(crate) why: String,

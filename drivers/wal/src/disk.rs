@@ -16,9 +16,7 @@ use crate::direct::DirectFile;
 
 /// A flat directory. Errors come from the operating system.
 pub trait Disk: Send + Sync {
-    /// The directory's path, for error messages.
     fn path(&self) -> &Path;
-    /// The names of all files.
     fn list(&self) -> io::Result<Vec<String>>;
     /// Opens a file that exists, to read and write.
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
@@ -36,7 +34,6 @@ pub trait Disk: Send + Sync {
 
 /// An open file. Errors come from the operating system.
 pub trait DiskFile: Send {
-    /// The file's length in bytes.
     fn size_bytes(&self) -> io::Result<u64>;
     /// Fills `buffer` from `offset` on.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
@@ -62,7 +59,6 @@ pub trait DiskFile: Send {
     }
 }
 
-/// A real directory.
 #[derive(Debug)]
 pub struct Directory {
     path: PathBuf,
@@ -71,7 +67,6 @@ pub struct Directory {
 
 impl Directory {
     /// Opens the directory, creating it if necessary.
-    /// Errors: any error from the operating system.
     pub fn open(path: &Path) -> io::Result<Self> {
         let path = &std::path::absolute(path)?;
         let new: Vec<&Path> = path.ancestors().take_while(|level| !level.exists()).collect();
@@ -84,7 +79,6 @@ impl Directory {
         Self::existing(path)
     }
 
-    /// Opens an existing directory.
     pub(crate) fn existing(path: &Path) -> io::Result<Self> {
         Ok(Self { path: path.to_owned(), handle: File::open(path)? })
     }

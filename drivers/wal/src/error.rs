@@ -9,7 +9,6 @@ use thiserror::Error;
 /// The operation in an [`OpenError::Io`] that reads the bytes of a segment.
 pub(crate) const READ: &str = "read";
 
-/// The reason why a log could not be opened.
 #[derive(Debug, Error)]
 pub enum OpenError {
     /// The options contradict each other. Nothing was changed.
@@ -21,33 +20,18 @@ pub enum OpenError {
         "{file} is damaged at offset {offset}: {why}; nothing was changed; restore the file, or \
          repair the node so that it can rejoin", file = file.display()
     )]
-    Damaged {
-        /// The path of the damaged file.
-        file: PathBuf,
-        /// The offset in the file, in bytes.
-        offset: u64,
-        /// A description of the damage.
-        why: String,
-    },
+    Damaged { file: PathBuf, offset: u64, why: String },
     /// Written by another version. Nothing was changed.
     #[error(
         "{file} has format {found}; this version reads format {known}; nothing was changed; start \
          the version that wrote it", file = file.display(), known = crate::format::FORMAT
     )]
-    Version {
-        /// The path of the file with the unsupported format.
-        file: PathBuf,
-        /// The file's format version.
-        found: u32,
-    },
+    Version { file: PathBuf, found: u32 },
     /// An I/O operation failed. No durable record was lost.
     #[error("cannot {doing} {file}: {error}; no durable record was lost", file = file.display())]
     Io {
-        /// The operation that failed.
         doing: &'static str,
-        /// The affected file.
         file: PathBuf,
-        /// The error from the operating system.
         #[source]
         error: io::Error,
     },
@@ -68,7 +52,6 @@ impl OpenError {
     }
 }
 
-/// The reason why a batch could not be made durable.
 #[derive(Debug, Error)]
 pub enum SyncError {
     /// The log is full and cannot free space. Records left in the batch were not written; all
@@ -81,22 +64,13 @@ pub enum SyncError {
     /// the batch are durable. Stop the node; recovery will find out.
     #[error("cannot {doing}: {error}; the log takes no more records until it is opened again")]
     Io {
-        /// The operation that failed.
         doing: &'static str,
-        /// The error from the operating system.
         #[source]
         error: io::Error,
     },
     /// Records that were to be copied forward are corrupt. The log accepts no more records.
     #[error("{file} is damaged at offset {offset}: {why}; the log takes no more records", file = file.display())]
-    Damaged {
-        /// The path of the damaged file.
-        file: PathBuf,
-        /// The offset in the file, in bytes.
-        offset: u64,
-        /// A description of the damage.
-        why: String,
-    },
+    Damaged { file: PathBuf, offset: u64, why: String },
     /// An earlier call failed; the log takes no more records until it is opened again.
     #[error("an earlier sync failed; the log takes no more records until it is opened again")]
     Poisoned,

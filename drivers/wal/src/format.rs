@@ -39,11 +39,9 @@ pub(crate) struct SegmentHeader {
     pub(crate) log: u64,
     /// The segment's sequence number, one more than that of the previous segment.
     pub(crate) sequence: u64,
-    /// Length of the file.
     pub(crate) size_bytes: u64,
 }
 
-/// The reason why a segment header was refused.
 pub(crate) enum BadSegmentHeader {
     Version(u32),
     Damaged,
@@ -199,7 +197,6 @@ pub(crate) struct RawRecord<'a> {
 }
 
 impl RawRecord<'_> {
-    /// The encoded size within a batch, in bytes.
     pub(crate) fn size_bytes(&self) -> usize {
         RECORD_HEADER_BYTES + self.payload.len()
     }

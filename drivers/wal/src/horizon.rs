@@ -59,8 +59,6 @@ impl HorizonWatch {
         self.batch.store(batch, Ordering::Relaxed);
     }
 
-    /// The current horizon.
-    #[must_use]
     pub fn get(&self) -> Horizon {
         Horizon { log: self.log, batch: self.batch.load(Ordering::Relaxed) }
     }
@@ -68,7 +66,6 @@ impl HorizonWatch {
 
 impl Log {
     /// Follows the horizon of this log.
-    #[must_use]
     pub fn horizon(&self) -> HorizonWatch {
         self.horizon.clone()
     }

@@ -213,7 +213,6 @@ impl Ledger {
         segments
     }
 
-    /// Bytes of all live records.
     pub(crate) fn live_bytes(&self) -> u64 {
         self.live_bytes
     }

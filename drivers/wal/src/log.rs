@@ -74,16 +74,13 @@ pub struct Log {
     pub(crate) horizon: HorizonWatch,
 }
 
-/// The log's space usage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Space {
     /// Bytes of all files of the log.
     pub allocated_bytes: u64,
-    /// Bytes of live records.
     pub live_bytes: u64,
     /// Bytes that can still be written without allocating disk space.
     pub room_bytes: u64,
-    /// Free bytes on the disk.
     pub free_bytes: u64,
     /// Whether the next segment could not be created. If so, refuse all writes that can be refused,
     /// and keep `room_bytes` for those that cannot. Each [`Log::sync`] tries again, even with an
@@ -93,7 +90,6 @@ pub struct Space {
 
 impl Log {
     /// An empty batch with this log's bounds.
-    #[must_use]
     pub fn batch(&self) -> Batch {
         let max = usize::try_from(self.options.max_record_bytes).unwrap_or(usize::MAX);
         Batch::new(max)
@@ -121,19 +117,16 @@ impl Log {
     }
 
     /// The position of the last durable record of `group`; 0 if it has none.
-    #[must_use]
     pub fn position(&self, group: GroupId) -> u64 {
         self.ledger().last(group)
     }
 
     /// Reads durable records back, from another thread, while this log is written.
-    #[must_use]
     pub fn reader(&self) -> Reader {
         Reader::new(Arc::clone(&self.disk), self.log, Arc::clone(&self.ledger))
     }
 
     /// The log's activity, by which other writers on its disk can pace themselves.
-    #[must_use]
     pub fn activity(&self) -> Activity {
         self.supply.activity().clone()
     }
@@ -143,7 +136,6 @@ impl Log {
     }
 
     /// The group with the most live bytes, and how many: where a checkpoint frees the most.
-    #[must_use]
     pub fn largest_group(&self) -> Option<(GroupId, u64)> {
         self.ledger().largest()
     }
@@ -151,7 +143,6 @@ impl Log {
     /// The groups whose checkpoints would shorten the log: the largest ones that together hold
     /// three quarters of the live bytes, up to `most` groups. Empty while the log is small, or
     /// while copying forward is enough.
-    #[must_use]
     pub fn crowding_groups(&self, most: usize) -> Vec<GroupId> {
         let used = self.used_bytes();
         let live = self.ledger().live_bytes();
@@ -178,7 +169,6 @@ impl Log {
     /// The groups whose checkpoints would free space on a nearly full disk, however short the log
     /// is. Empty if the disk had room at the last [`sync`](Self::sync), or if the log has no older
     /// segment to free.
-    #[must_use]
     pub fn hoarding_groups(&self) -> Vec<GroupId> {
         if self.spared > 0 || self.older.is_empty() {
             return Vec::new();
@@ -213,19 +203,16 @@ impl Log {
     }
 
     /// The file and offset of each batch in which recovery has corrected a changed byte.
-    #[must_use]
     pub fn corrected(&self) -> &[(PathBuf, u64)] {
         &self.corrected
     }
 
     /// Bytes of all files of the log.
-    #[must_use]
     pub fn allocated_bytes(&self) -> u64 {
         self.supply.allocated_bytes()
     }
 
     /// The bytes that can still be written, if the disk has no room for the next segment.
-    #[must_use]
     pub fn last_room_bytes(&self) -> Option<u64> {
         self.supply.is_short().then(|| self.left_bytes())
     }

@@ -19,7 +19,6 @@ use crate::replay::Entry;
 use crate::segment::{Pool, Segment, Shared, UNFINISHED, name};
 use crate::supply::{Preparation, Supply};
 
-/// The data recovered from an existing log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Recovered {
     /// Every live record: by group, in order. All are durable.
@@ -189,7 +188,6 @@ fn remove_if_resized(
     Ok(())
 }
 
-/// Creates the first segment of a new log.
 fn first_segment(pool: &mut Pool) -> io::Result<Findings> {
     // An earlier attempt may have crashed, and its file takes space that this one needs.
     if pool.disk.list()?.iter().any(|name| name == UNFINISHED) {

@@ -34,7 +34,6 @@ pub(crate) enum Wait {
     UntilRead,
 }
 
-/// A range of a segment to read.
 pub(crate) struct Request {
     pub(crate) segment: Older,
     /// The segment's file, if an earlier request has opened it.
@@ -92,7 +91,6 @@ impl ReadAhead {
         Some(PendingChunk(result))
     }
 
-    /// The path of a segment, for error messages.
     pub(crate) fn path(&self, segment: Older) -> PathBuf {
         self.disk.path().join(name(segment.sequence))
     }

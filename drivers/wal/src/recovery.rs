@@ -26,7 +26,6 @@ use crate::tail::{self, Correction, Tail};
 pub struct Cut {
     /// The segment file in which the cut tail starts.
     pub file: PathBuf,
-    /// The offset in the file, in bytes.
     pub offset: u64,
 }
 
@@ -125,7 +124,6 @@ fn examine_corrected(examiner: &Examiner<'_>) -> Result<Option<Findings>, OpenEr
 }
 
 impl Findings {
-    /// The findings for a newly created log.
     pub(crate) fn of_a_new_log(log: u64, current: Segment) -> Self {
         let chain = SoundChain {
             end: Place { segment: 1, offset: SEGMENT_HEADER_BYTES },
@@ -199,7 +197,6 @@ impl Findings {
         disk.sync().map_err(|error| examiner.io("sync", "", error))
     }
 
-    /// Bytes of all segments.
     pub(crate) fn allocated_bytes(&self) -> u64 {
         let older = self.older.iter().map(|older| older.size_bytes);
         let ready = self.ready.iter().map(|segment| segment.size_bytes);

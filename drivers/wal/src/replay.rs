@@ -12,14 +12,12 @@ use crate::ledger::Ledger;
 /// A durable record recovered from the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
-    /// The group that the record belongs to.
     pub group: GroupId,
     /// The record's position in its group, counted from 1 since the group was created.
     pub position: u64,
     /// The record's kind. A group's entries begin with the oldest record that its newest checkpoint
     /// keeps, or with that checkpoint.
     pub kind: Kind,
-    /// The appended bytes.
     pub payload: Vec<u8>,
 }
 

@@ -69,7 +69,6 @@ impl<'a> Sound<'a> {
     }
 }
 
-/// The whole content of a file.
 pub(crate) fn read_whole(file: &dyn DiskFile, size_bytes: u64) -> io::Result<Vec<u8>> {
     let size = usize::try_from(size_bytes).map_err(|_| io::ErrorKind::FileTooLarge)?;
     let mut bytes = vec![0; size];

@@ -50,7 +50,6 @@ struct Segments {
     damaged: SmallMap<u64, String>,
 }
 
-/// The reason why a batch cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BadBatch {
     #[error(transparent)]
@@ -88,7 +87,6 @@ impl Log {
 }
 
 /// Whether a running node must write a file again from memory, after this failure to read it.
-#[must_use]
 pub fn is_lost(error: &io::Error) -> bool {
     FaultKind::of(error) != FaultKind::Inaccessible
 }
@@ -162,7 +160,6 @@ impl Scrubber {
     }
 
     /// The damage that has been found and is not repaired yet.
-    #[must_use]
     pub fn damage(&self) -> Option<Damage> {
         let (sequence, what) = lock(&self.scrub.0).damaged.clone().into_iter().next_back()?;
         let description = format!("{}/{what}", self.disk.path().display());

@@ -24,12 +24,10 @@ const FILL_BYTES: u64 = 1 << 20;
 /// The size of one write to a new segment while the log is in use.
 const SMALL_FILL_BYTES: u64 = 128 << 10;
 
-/// The file name of the segment with this sequence number.
 pub(crate) fn name(sequence: u64) -> String {
     format!("{sequence:016x}.wal")
 }
 
-/// The sequence number that a file name stands for.
 pub(crate) fn sequence(file: &str) -> Option<u64> {
     let digits = file.strip_suffix(".wal")?;
     let sequence = u64::from_str_radix(digits, 16).ok()?;

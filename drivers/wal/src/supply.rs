@@ -158,7 +158,6 @@ impl Supply {
         self.ready.iter()
     }
 
-    /// Bytes of the segments that are ready.
     pub(crate) fn ready_bytes(&self) -> u64 {
         self.ready.iter().map(|segment| segment.size_bytes).sum()
     }

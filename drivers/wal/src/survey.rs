@@ -16,7 +16,6 @@ use crate::segment::name;
 /// The segment in which a log ends.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Survey {
-    /// The path of the segment file.
     pub file: PathBuf,
     /// The byte range of each batch that a later mark proves synced. If any bit in them changes,
     /// the log must be refused.

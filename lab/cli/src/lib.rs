@@ -54,7 +54,6 @@ pub struct Host {
 
 /// The exit codes of the commands. They have the numbers and names of `synod_cli::exit::Exit`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[expect(missing_docs, reason = "`synod_cli::exit::Exit` describes each code")]
 pub enum Exit {
     Done = 0,
     No = 1,
@@ -68,7 +67,6 @@ pub enum Exit {
     Parted = 15,
 }
 
-/// A command that failed.
 #[derive(Debug)]
 pub struct Failure {
     pub exit: Exit,

@@ -52,7 +52,6 @@ impl PageArgs {
     }
 }
 
-/// A file of the page.
 pub(crate) fn file(path: &str) -> Option<Cow<'static, [u8]>> {
     synod_lab_server::file(path).map(Into::into)
 }

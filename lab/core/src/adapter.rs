@@ -64,7 +64,6 @@ impl<S: System> Adapter<S> {
         Ok(Box::new(adapter))
     }
 
-    /// The simulation.
     pub fn sim(&mut self) -> &mut SimOf<S> {
         &mut self.sim
     }

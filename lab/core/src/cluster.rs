@@ -43,7 +43,6 @@ pub trait Cluster {
 
     fn nodes(&self) -> Vec<NodeId>;
 
-    /// Whether a node is running.
     fn is_up(&self, node: NodeId) -> bool;
 
     /// A node's name for people.
@@ -58,10 +57,8 @@ pub trait Cluster {
     /// The value of a fact that is not a path in the view.
     fn fact(&self, node: NodeId, name: &str) -> Option<String>;
 
-    /// The state of the whole system.
     fn overview(&self) -> Value;
 
-    /// The timers that a node has set.
     fn timers(&self, node: NodeId) -> Vec<Timer>;
 
     /// The messages in flight, in the order of sending.
@@ -82,13 +79,11 @@ pub trait Cluster {
     }
 
     /// Checks that a node exists.
-    /// The error is a message for the user.
     fn require(&self, node: NodeId) -> Result<(), String> {
         if self.nodes().contains(&node) { Ok(()) } else { Err(format!("there is no {node}")) }
     }
 
     /// Checks that a node is running.
-    /// The error is a message for the user.
     fn require_up(&self, node: NodeId) -> Result<(), String> {
         self.require(node)?;
         if self.is_up(node) { Ok(()) } else { Err(format!("{node} is down")) }
@@ -120,7 +115,6 @@ pub struct NodeStatus {
     pub(crate) held_records: Option<u64>,
 }
 
-/// A timer that is set.
 #[derive(Clone)]
 pub struct Timer {
     pub(crate) name: String,
@@ -128,7 +122,6 @@ pub struct Timer {
     pub(crate) due: Duration,
 }
 
-/// A message in flight.
 #[derive(Clone, Copy)]
 pub struct Flight {
     pub(crate) id: u64,

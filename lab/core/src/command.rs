@@ -5,7 +5,6 @@ use synod_error::{ErrorMessage, bail};
 use crate::control::Control;
 use crate::words::number;
 
-/// A command of a session.
 #[derive(Clone, Debug)]
 pub(crate) enum Command {
     /// Does nothing.

@@ -22,7 +22,6 @@ const MAX_SEARCH_STEPS: u64 = 20_000;
 
 /// Performs moves on a cluster. A session remembers them, and a script prints their effects.
 pub trait Stepper {
-    /// The current state.
     fn cluster(&self) -> &dyn Cluster;
 
     /// Performs one move.
@@ -51,13 +50,10 @@ pub trait Stepper {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Control {
-    /// A single move.
     Move(Move),
     /// One move for each selected message.
     Messages(Verb, Selection),
-    /// Fires a timer.
     Timer {
-        /// The node that set the timer.
         node: NodeId,
         /// The timer's name. `None` selects the only timer that is set.
         name: Option<String>,
@@ -80,7 +76,6 @@ pub enum Control {
     Expect(Condition),
 }
 
-/// The operation on selected messages.
 #[derive(Clone, Copy, Debug)]
 pub enum Verb {
     Deliver,

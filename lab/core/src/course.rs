@@ -22,7 +22,6 @@ pub struct Course {
 pub struct CourseError {
     /// The line of the mistake, or the first line of its scenario, counted from 1.
     pub line: usize,
-    /// A description for the author.
     pub message: String,
 }
 

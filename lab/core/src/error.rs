@@ -7,13 +7,10 @@ use synod_error::ErrorMessage;
 #[non_exhaustive]
 #[error("{message}")]
 pub struct Error {
-    /// The category.
     pub kind: ErrorKind,
-    /// A description for the user.
     pub message: String,
 }
 
-/// The category of an [`Error`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
@@ -27,7 +24,6 @@ pub enum ErrorKind {
 }
 
 impl Error {
-    /// An error of the kind [`ErrorKind::Expectation`].
     pub fn unexpected(message: String) -> Self {
         Self { kind: ErrorKind::Expectation, message }
     }

@@ -10,11 +10,8 @@ use crate::help::help;
 use crate::session::{MAX_WORK, Session};
 use crate::spec::Spec;
 
-/// Limit on the size of a request.
 pub const MAX_REQUEST_BYTES: usize = 4 << 20;
-/// Limit on the words of one command.
 const MAX_WORDS: usize = 200;
-/// Limit on the length of one word.
 const MAX_WORD_BYTES: usize = 200;
 
 /// A table of systems, of which one may be open.

@@ -24,7 +24,6 @@ use crate::spec::{Goal, Setup};
 use crate::system::{SimOf, System};
 use crate::words::running;
 
-/// Limit on the number of nodes.
 pub const MAX_NODES: u64 = 99;
 /// The liveness goal of every log.
 pub const A_LEADER_IS_ELECTED: Goal = Goal::new(

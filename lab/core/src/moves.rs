@@ -17,13 +17,11 @@ pub enum Move {
     Deliver(u64),
     /// Loses a message.
     Drop(u64),
-    /// Duplicates a message.
     Duplicate(u64),
     /// Makes a message arrive this long after now.
     Delay(u64, Duration),
     /// Fires the timer of this name.
     Fire(NodeId, String),
-    /// Finishes a task.
     Finish(u64),
     /// Crashes a node. This number of its records that are not durable survive.
     Crash(NodeId, u64),

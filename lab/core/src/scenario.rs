@@ -34,7 +34,6 @@ pub(crate) struct Exercise {
     pub(crate) answer: Vec<String>,
 }
 
-/// A line of a scenario's body.
 pub(crate) enum Line<'a> {
     Caption(&'a str),
     /// Commands, with the number of their line.
@@ -110,7 +109,6 @@ impl Scenario {
         self.body.first().filter(|_| has_late_header)
     }
 
-    /// Whether any line depends on the rule's switch.
     pub(crate) fn has_branches(&self) -> bool {
         self.body.iter().any(|(_, line)| matches!(keyword(line).0, "with" | "without"))
     }

@@ -84,7 +84,6 @@ impl Spec {
         }
     }
 
-    /// The names of the guided scenarios.
     pub fn scenario_names(&self) -> Vec<&'static str> {
         let headers = self.scenarios.iter().flat_map(|text| numbered(text).next());
         let headers = headers.map(|(_, line)| keyword(line));
@@ -161,7 +160,6 @@ impl Goal {
     }
 }
 
-/// A setting of a system.
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
     pub(crate) name: &'static str,
@@ -345,7 +343,6 @@ impl Setup {
         &self.values
     }
 
-    /// The system's entry in the table.
     pub fn spec(&self) -> &Spec {
         &self.spec
     }

@@ -21,11 +21,9 @@ pub type SimOf<S> = Sim<
 /// Going back builds the system again and repeats its moves, so all methods must be deterministic.
 #[allow(unused_variables, reason = "the names of the parameters document the defaults")]
 pub trait System: Sized {
-    /// The engine of each node.
     type Engine: Engine;
     /// The local user of each engine.
     type App: App<Self::Engine>;
-    /// The protocol's invariant checker.
     type Invariants: Invariants<Self::Engine>;
     /// The clients.
     type Workload: Workload<Self::Engine, Self::App>;
@@ -48,7 +46,6 @@ pub trait System: Sized {
     /// Prepares step 0, after all nodes have started.
     fn start(&mut self, sim: &mut SimOf<Self>) {}
 
-    /// Describes the whole system.
     fn overview(&self, sim: &SimOf<Self>) -> Value {
         Value::Null
     }

@@ -34,12 +34,10 @@ impl Textbook {
         Self { fields, ..self }
     }
 
-    /// Renames kinds of messages.
     pub const fn messages(self, messages: Names) -> Self {
         Self { messages, ..self }
     }
 
-    /// Renames timers.
     pub const fn timers(self, timers: Names) -> Self {
         Self { timers, ..self }
     }

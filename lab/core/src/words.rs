@@ -13,14 +13,12 @@ pub(crate) const MAX_TIME: Duration = Duration::from_secs(24 * 3_600);
 pub(crate) const MAX_CLOCK: Duration = Duration::from_secs(1_000 * 24 * 3_600);
 
 /// Parses a node such as `n1`.
-/// The error is a message for the user.
 pub fn node(word: &str) -> Result<NodeId, String> {
     let id = word.strip_prefix('n').and_then(|id| id.parse().ok());
     id.map(NodeId).ok_or_else(|| format!("{word:?} is no node; nodes are n1, n2, …"))
 }
 
 /// Parses a node that must be up.
-/// The error is a message for the user.
 pub fn running<E, A, I, W>(sim: &Sim<E, A, I, W>, word: &str) -> Result<NodeId, String>
 where
     E: Engine,
@@ -37,13 +35,11 @@ where
 }
 
 /// Parses a whole number.
-/// The error is a message for the user.
 pub fn number(word: &str) -> Result<u64, String> {
     word.parse().map_err(|_| format!("{word:?} is not a number"))
 }
 
 /// Checks a value that a user types. It may be in any script, and must fit into a picture.
-/// The error is a message for the user.
 pub fn value(word: &str) -> Result<&str, String> {
     const MAX_CHARS: usize = 20;
     if word.chars().count() > MAX_CHARS || word.contains(char::is_control) {

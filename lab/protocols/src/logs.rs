@@ -35,7 +35,6 @@ const ACTIONS: &[Action] = &[
     Action::global("timeout", "Time out all followers at once"),
 ];
 
-/// Raft.
 pub(crate) const RAFT: Spec = Spec {
     title: "Raft",
     group: "Consensus",
@@ -87,7 +86,6 @@ pub(crate) const RAFT: Spec = Spec {
     ..Spec::of::<Taught<Raft<Without>, raft::Figure2>>("raft")
 };
 
-/// Multi-Paxos.
 pub(crate) const PAXOS: Spec = Spec {
     title: "Multi-Paxos",
     about: "A leader collects promises once, and then has a majority accept one value for each slot of a log.",
@@ -131,7 +129,6 @@ pub(crate) const PAXOS: Spec = Spec {
     ..RAFT
 };
 
-/// ZAB.
 pub(crate) const ZAB: Spec = Spec {
     title: "ZAB",
     about: "ZooKeeper's protocol: a new leader first copies its history to a quorum, and then broadcasts writes.",

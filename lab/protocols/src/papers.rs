@@ -2,7 +2,6 @@
 
 use synod_lab::Textbook;
 
-/// The names of Raft's messages.
 pub const RAFT_MESSAGES: &[(&str, &str)] = &[
     ("prevote", "PreVote"),
     ("prevotereply", "PreVote reply"),
@@ -17,7 +16,6 @@ pub const RAFT_MESSAGES: &[(&str, &str)] = &[
     ("readindexreply", "ReadIndex reply"),
 ];
 
-/// The names of Raft's variables.
 pub const RAFT_FIELDS: &[(&str, &str)] = &[
     ("epoch", ""),
     ("epoch_label", "currentTerm"),

@@ -54,7 +54,6 @@ impl Traffic {
         }
     }
 
-    /// The number of messages of one kind.
     pub(crate) fn count(&self, kind: &str) -> u64 {
         self.kinds.get(kind).copied().unwrap_or(0)
     }

@@ -21,7 +21,6 @@ pub(crate) fn node_and_text<S: System>(
     Ok((running(sim, node)?, value(text)?.to_owned()))
 }
 
-/// The error for an action that a system does not have.
 pub(crate) fn unknown(action: &str) -> ErrorMessage {
     message!("this system has no action {action:?}")
 }

@@ -41,7 +41,6 @@ pub const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/files.rs
 /// Returns the contents of a file, given its path without the leading slash.
 pub type Files = fn(&str) -> Option<Cow<'static, [u8]>>;
 
-/// The contents of an embedded file.
 pub fn file(path: &str) -> Option<&'static [u8]> {
     FILES.iter().find(|(name, _)| *name == path).map(|(_, contents)| *contents)
 }

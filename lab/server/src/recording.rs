@@ -12,7 +12,6 @@ use crate::sessions::Sessions;
 use crate::{Files, IDLE_TIMEOUT, MAX_CONNECTIONS, Server};
 
 impl Server {
-    /// The address of the page that shows the recording.
     pub fn recording_url(&self) -> String {
         format!("http://{}/run/index.html", self.address)
     }

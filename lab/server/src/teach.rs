@@ -11,19 +11,15 @@ use synod_lab::{Course, CourseError, Grade, Lab, MAX_REQUEST_BYTES, Spec};
 
 use crate::site;
 
-/// The reason why a teacher's command did nothing, or stopped.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Error {
-    /// A file or a directory cannot be read.
     Read(PathBuf, io::Error),
     /// A file cannot be written. The site is incomplete.
     Write(PathBuf, io::Error),
-    /// A course has a mistake.
     Course(PathBuf, CourseError),
     /// A course has neither a scenario nor an exercise, or a directory has no answers.
     Empty(PathBuf),
-    /// No exercise has this name.
     NoExercise(String),
     /// The program was built without the static site.
     NoSite,
@@ -172,7 +168,6 @@ fn read_answers(path: &Path) -> Result<String, Error> {
 }
 
 impl Grades {
-    /// Whether every student has solved every exercise.
     pub fn all_are_solved(&self) -> bool {
         self.students.iter().all(|student| student.unsolved.is_empty())
     }

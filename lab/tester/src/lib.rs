@@ -102,10 +102,8 @@ pub struct ReplayArgs {
     arguments: Vec<OsString>,
 }
 
-/// The result of a test.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
-    /// Every check passed.
     Passed,
     /// The program is correct, but not as available or as frugal as the flags ask.
     GoalMissed,
@@ -122,7 +120,6 @@ pub enum Verdict {
     Nondeterministic,
 }
 
-/// The result of a command.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Outcome {
@@ -132,7 +129,6 @@ pub struct Outcome {
     pub to_open: Option<PathBuf>,
 }
 
-/// Why a command reached no verdict.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {

@@ -155,7 +155,6 @@ pub(crate) enum Isolation {
     StrictSerializable,
 }
 
-/// The name of a value on the command line.
 pub(crate) fn name_of(value: &impl ValueEnum) -> String {
     value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }

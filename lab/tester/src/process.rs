@@ -260,7 +260,6 @@ impl Process {
         problem
     }
 
-    /// Forgets the log of earlier runs.
     pub(crate) fn clear_log(&mut self) {
         self.log_tail.clear();
     }

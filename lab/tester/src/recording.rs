@@ -103,7 +103,6 @@ fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// Reads a recorded run, and returns its JSON text for the lab's page.
-/// Fails if the file cannot be read, or holds no run.
 pub fn read_recording(path: &Path) -> Result<String, Error> {
     read(path).map(|(text, _)| text)
 }

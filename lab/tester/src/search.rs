@@ -82,7 +82,6 @@ impl Campaign {
     }
 }
 
-/// The result of a search.
 pub(crate) struct Searched {
     /// The figures of the runs that passed.
     pub(crate) figures: Figures,

@@ -13,7 +13,6 @@ const DIRECTED_CLIENTS: usize = 500;
 /// Directed runs have a quick network, so that only their faults decide what happens.
 pub(crate) const DIRECTED_LATENCY_MS: u64 = 2;
 
-/// The settings that vary.
 #[derive(Clone, Copy)]
 #[expect(clippy::struct_excessive_bools, reason = "each stands for a flag that was left out")]
 pub(crate) struct Variation {

@@ -20,9 +20,7 @@ const SIGNATURE_BYTES: u64 = 10;
 /// Maximum number of skippable frames that are skipped to distinguish zstd from lz4.
 const MAX_LEADING_FRAMES: usize = 16;
 
-/// The compression of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "the variants are the names of formats")]
 pub enum Format {
     Plain,
     Gzip,
@@ -52,7 +50,6 @@ impl Format {
     }
 
     /// The format of a file. Both zstd and lz4 may start with skippable frames, as `pzstd` writes.
-    /// Fails if the file cannot be read.
     pub fn of_file(file: &mut (impl Read + Seek)) -> io::Result<Self> {
         let mut offset = 0;
         for _ in 0..MAX_LEADING_FRAMES {

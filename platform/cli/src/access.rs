@@ -38,7 +38,6 @@ pub fn install(settings: PlainSettings) -> Result<PlainAccess> {
 }
 
 /// Refuses faulty variables, which the rule would otherwise leave out.
-/// The error is a message that names the fault.
 pub fn check_environment() -> Result<()> {
     PlainSettings::from_environment().and_then(PlainAccess::new).map_err(refused)?.install();
     Ok(())

@@ -38,7 +38,6 @@ Exit codes:
 
 /// The exit code of a command. [`CODES`] explains each.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[expect(missing_docs, reason = "the help explains them")]
 pub enum Exit {
     Done = 0,
     No = 1,
@@ -72,7 +71,6 @@ impl Exit {
     }
 }
 
-/// A command that failed.
 #[derive(Debug)]
 pub struct Failure {
     pub exit: Exit,
@@ -82,7 +80,6 @@ pub struct Failure {
     json: bool,
 }
 
-/// The result of a command or one of its steps.
 pub type Result<T> = std::result::Result<T, Failure>;
 
 impl Failure {

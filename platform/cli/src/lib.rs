@@ -41,7 +41,6 @@ use exit::Result;
 pub use output::LogFormat;
 use output::cannot_start;
 
-/// Runs `future` on this thread.
 pub fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
     let runtime = synod_io::task::runtime();
     let runtime = runtime.map_err(|error| cannot_start(&error))?;

@@ -212,7 +212,6 @@ const VERDICTS: [(&str, &str); 5] = [
     ("extra", "only in synod"),
 ];
 
-/// The results of a comparison.
 #[derive(Debug, Default)]
 pub struct Comparison {
     counts: [u64; VERDICTS.len()],

@@ -16,10 +16,6 @@ use crate::exit::{Exit, Failure, Result};
 
 /// The format of log lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-#[expect(
-    missing_docs,
-    reason = "comments on the variants would lengthen the help of every command"
-)]
 pub enum LogFormat {
     Text,
     Json,
@@ -74,7 +70,6 @@ pub fn counted(count: impl std::fmt::Display, noun: &str) -> String {
     format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
 }
 
-/// Prints one JSON value.
 pub fn print_json(value: &Value) {
     write_line(format_args!("{}", as_text(value)));
 }
@@ -152,7 +147,6 @@ fn record_result(result: std::io::Result<()>) {
     }
 }
 
-/// Writes a line.
 pub fn write_line(line: std::fmt::Arguments<'_>) {
     match BACKGROUND.get() {
         Some(writer) => {

@@ -18,7 +18,6 @@ use synod_tls::Connector;
 
 use crate::exit::{Exit, Failure, Result};
 
-/// Default timeout of a command, in milliseconds.
 const DEFAULT_TIMEOUT_MS: u64 = 5_000;
 
 /// Longest wait for one node's handshake, in milliseconds. A node that hangs can cost this long.
@@ -56,7 +55,6 @@ pub struct Target {
     pub cluster: Option<Cluster>,
     /// The `synod up` process that runs the cluster, if it is on this machine.
     pub runner: Option<Holder>,
-    /// The client options.
     pub options: Options,
     /// The deadline for the command's requests.
     pub deadline: Instant,
@@ -90,7 +88,6 @@ impl Target {
         Ok(kv.with_deadline(self.deadline))
     }
 
-    /// Creates a client for operator requests.
     pub fn operator(&self) -> Operator {
         let configured = self.cluster.iter().flat_map(|cluster| &cluster.nodes);
         let known = configured.map(|node| (node.client.clone(), NodeId(node.id)));

@@ -99,7 +99,6 @@ impl Call {
         }
     }
 
-    /// Whether the call has timed out or is abandoned.
     pub(crate) fn is_over(&self, now: Instant) -> bool {
         self.deadline <= now || self.is_abandoned()
     }

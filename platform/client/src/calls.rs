@@ -85,7 +85,6 @@ impl CallState {
         self.writes.len() + self.reads.len() + self.in_flight.len()
     }
 
-    /// Whether any request is in flight.
     pub(crate) fn is_waiting(&self) -> bool {
         self.in_flight.len() > 0
     }

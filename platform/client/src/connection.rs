@@ -20,28 +20,22 @@ const READ_BYTES: usize = 64 << 10;
 /// Bytes that wait to be sent before more calls are held back.
 const MAX_UNSENT_BYTES: usize = 256 << 10;
 
-/// An error in connecting to or communicating with a server.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// No connection, or it broke.
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// The server denied access.
     #[error("{0}")]
     Denied(Denial),
-    /// The server did not answer in time.
     #[error("no answer in time")]
     Timeout,
-    /// The server closed the connection with a reason.
     #[error("{0}")]
     Goodbye(Goodbye),
-    /// The server belongs to another cluster.
     #[error("the server belongs to cluster {id:016x}", id = .0.0)]
     OtherCluster(ClusterId),
     /// Client and server have no version of the protocol in common.
     #[error("{0}")]
     Version(#[from] Mismatch),
-    /// The server does not use the client's protocol.
     #[error("not a server of this protocol: {0}")]
     Garbled(#[from] Garbled),
     /// The server sent an unexpected message, such as a second welcome.

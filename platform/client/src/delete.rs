@@ -11,10 +11,8 @@ use crate::kv::KvClient;
 /// Keys per batch. Small enough that one write does not delay others for long.
 const PIECE: u64 = 1_000;
 
-/// The result of deleting many keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Deleted {
-    /// The number of deleted keys.
     pub count: u64,
     /// The revision of the last deletion; `None` if there were no keys.
     pub revision: Option<Revision>,

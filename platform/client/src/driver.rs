@@ -42,7 +42,6 @@ pub(crate) enum Ask {
         deadline: Instant,
         done: oneshot::Sender<()>,
     },
-    /// Start a watch.
     Watch(NewWatch),
     /// Resume a paused watch, whose watcher has drained its backlog.
     Resume(u64),

@@ -41,7 +41,6 @@ pub struct KvClient {
 struct Limit {
     /// Timeout of each call.
     timeout: Duration,
-    /// Common deadline of all calls.
     deadline: Option<Instant>,
 }
 
@@ -97,7 +96,6 @@ pub struct Range {
 /// The events of some keys after a revision.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Changes {
-    /// The requested events.
     Happened(Happened),
     /// The requested events are no longer retained.
     Compacted {
@@ -150,19 +148,15 @@ impl KvClient {
     }
 
     /// Clones the client with another read consistency.
-    #[must_use]
     pub fn with_reads(&self, reads: Reads) -> Self {
         Self { reads, ..self.clone() }
     }
 
     /// The newest revision that this client and its clones have received.
-    #[must_use]
     pub fn seen(&self) -> Revision {
         self.seen.revision()
     }
 
-    /// Clones the client with another timeout per call.
-    #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         let limit = Limit { timeout: bounded(timeout), ..self.limit };
         Self { limit, ..self.clone() }
@@ -170,14 +164,12 @@ impl KvClient {
 
     /// Clones the client with a deadline for all calls, in addition to the timeout per call. Use it
     /// to bound the total time of several steps.
-    #[must_use]
     pub fn with_deadline(&self, deadline: std::time::Instant) -> Self {
         let limit = Limit { deadline: Some(deadline.into()), ..self.limit };
         Self { limit, ..self.clone() }
     }
 
     /// Clones the client without the deadline that [`with_deadline`](Self::with_deadline) has set.
-    #[must_use]
     pub fn without_deadline(&self) -> Self {
         Self { limit: Limit { deadline: None, ..self.limit }, ..self.clone() }
     }

@@ -20,7 +20,6 @@ pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Granted {
-    /// The id of the lease.
     pub id: LeaseId,
     /// The time to live: the requested one, rounded up to whole seconds and to at least two.
     pub ttl: Duration,

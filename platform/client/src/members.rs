@@ -136,7 +136,6 @@ impl Operator {
         self
     }
 
-    /// Sets the deadline of all operations.
     pub fn until(self, deadline: Instant) -> Self {
         Self { deadline, ..self }
     }
@@ -189,7 +188,6 @@ impl Operator {
     }
 
     /// Adds the node with client address `address`, and waits until it is ready.
-    /// Fails with [`NotOperated`].
     pub async fn add(
         &mut self,
         address: &str,
@@ -214,7 +212,6 @@ impl Operator {
     /// Replaces `old` with the node at `address`, and waits until that node is ready. It may be the
     /// same node with a new directory. The replacement of a hidden node or an arbiter inherits that
     /// role.
-    /// Fails with [`NotOperated`].
     pub async fn replace(&mut self, old: NodeId, address: &str) -> Result<(), NotOperated> {
         let (new, mut contact) = self.newcomer(address).await?;
         let members = self.led().await?.members;
@@ -247,7 +244,6 @@ impl Operator {
     }
 
     /// Changes the members.
-    /// Fails with [`NotOperated`].
     pub async fn change(&mut self, changes: Vec<Change>) -> Result<(), NotOperated> {
         self.ask(Operation::Change { changes, accepts_loss: self.accepts_data_loss }).await
     }
@@ -280,7 +276,6 @@ impl Operator {
     }
 
     /// Hands leadership over, to this node or else to the best one.
-    /// Fails with [`NotOperated`].
     pub async fn lead(&mut self, node: Option<NodeId>) -> Result<(), NotOperated> {
         self.ask(Operation::Transfer { to: node }).await
     }

@@ -19,14 +19,12 @@ pub struct Nodes {
     pub members: Arc<Membership>,
 }
 
-/// A surveyed node.
 #[derive(Debug)]
 pub struct Node {
     /// The node's id; `None` if it did not answer and no other source names it.
     pub id: Option<NodeId>,
     /// The address that was contacted.
     pub address: String,
-    /// The node's status report, or the error.
     pub report: Result<NodeReport, OpenError>,
     /// The services that the node reports. Empty if it does not answer.
     pub services: Vec<ServiceReport>,
@@ -77,7 +75,6 @@ impl Nodes {
         self.nodes.sort_by_key(|node| (node.id.is_none(), node.id));
     }
 
-    /// Iterates over all nodes.
     pub fn iter(&self) -> impl Iterator<Item = &Node> {
         self.nodes.iter()
     }
@@ -86,8 +83,6 @@ impl Nodes {
         self.nodes.iter().filter_map(|node| node.report.as_ref().ok())
     }
 
-    /// The status report of `node`, if it answered.
-    #[must_use]
     pub fn report(&self, node: NodeId) -> Option<&NodeReport> {
         self.reports().find(|report| report.log.node == node)
     }
@@ -98,21 +93,17 @@ impl Nodes {
     }
 
     /// The report of the node that claims leadership in the highest epoch.
-    #[must_use]
     pub fn leader(&self) -> Option<&NodeReport> {
         let leaders = self.reports().filter(|report| report.log.role == Role::Leader);
         leaders.max_by_key(|report| report.log.epoch)
     }
 
     /// The number of committed entries that a node has not applied yet.
-    #[must_use]
     pub fn lag(&self, report: &NodeReport) -> u64 {
         let commit = self.reports().map(|report| report.log.commit.0).max();
         commit.unwrap_or(0).saturating_sub(report.log.applied.0)
     }
 
-    /// Derives a node's state from its report.
-    #[must_use]
     pub fn state(&self, report: &NodeReport) -> State {
         let (node, members) = (report.log.node, &self.members);
         match () {
@@ -130,19 +121,16 @@ impl Nodes {
     }
 
     /// Whether a node that does not answer is no member any more.
-    #[must_use]
     pub fn is_removed(&self, node: &Node) -> bool {
         !self.members.is_empty() && node.id.is_some_and(|id| !self.members.contains(id))
     }
 
     /// Whether the most up-to-date node knows a leader.
-    #[must_use]
     pub fn follows_somebody(&self) -> bool {
         self.newest().is_some_and(|report| report.log.leader.is_some())
     }
 
     /// Whether the leader is receiving messages from `node`.
-    #[must_use]
     pub fn is_responsive(&self, node: NodeId) -> bool {
         let mut peers = self.reports().flat_map(|report| &report.log.peers);
         peers.any(|peer| peer.node == node && peer.heard)
@@ -195,8 +183,6 @@ impl From<Surveyed> for Node {
 }
 
 impl State {
-    /// The state's display name.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Ready => "ready",

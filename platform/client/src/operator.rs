@@ -17,14 +17,12 @@ use crate::options::Options;
 use crate::search::{Search, SearchTarget};
 use crate::wire::{FromServer, write_operation};
 
-/// The outcome of an operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Operated {
     /// The operation took effect.
     Done,
     /// The operation did not take effect and never will.
     Refused {
-        /// The reason for the refusal.
         refusal: Refusal,
         /// The leader's client address, if another node leads and the server knows it.
         leader: Option<String>,

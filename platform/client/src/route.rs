@@ -80,7 +80,6 @@ impl Route {
         servers
     }
 
-    /// The known servers.
     pub(crate) fn servers(&self) -> &Servers {
         &self.servers
     }

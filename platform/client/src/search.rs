@@ -29,7 +29,6 @@ const SETTLED_AFTER: Duration = Duration::from_millis(300);
 /// Maximum concurrent connection attempts.
 const MOST_AT_A_TIME: usize = 16;
 
-/// The target of a search.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum SearchTarget {
     /// The leader, once it is known.

@@ -13,7 +13,6 @@ use crate::nodes::Nodes;
 /// A service, as reported by its most up-to-date node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Service<'a> {
-    /// The service's name.
     pub name: &'a str,
     /// The status of the service's log, from its leader if that answered.
     pub log: &'a Status,
@@ -25,7 +24,6 @@ pub struct Service<'a> {
 
 impl Service<'_> {
     /// Whether the service has the cluster's membership, ignoring nodes that do not host it.
-    #[must_use]
     pub fn has_followed(&self) -> bool {
         let waits = |change: &Change| !self.without.iter().any(|node| concerns(change, *node));
         !self.log.members.is_joint() && self.log.members_settled && !self.changes.iter().any(waits)
@@ -44,7 +42,6 @@ fn concerns(change: &Change, about: NodeId) -> bool {
 
 impl Nodes {
     /// All reported services, sorted by name.
-    #[must_use]
     pub fn services(&self) -> Vec<Service<'_>> {
         let mut services: BTreeMap<&str, &Status> = BTreeMap::new();
         for ServiceReport { name, log } in self.iter().flat_map(|node| &node.services) {

@@ -10,7 +10,6 @@ use tokio::time::Instant;
 /// Numbers given out from the lowest unanswered one on.
 const WINDOW: usize = MAX_UNANSWERED as usize;
 
-/// An open session.
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) id: SessionId,

@@ -21,14 +21,12 @@ const DOUBTFUL: Duration = Duration::from_millis(400);
 /// Maximum number of nodes to discover. Exceeds a group's size even while all members are replaced.
 const MOST_NODES: usize = 4 * MAX_MEMBERS;
 
-/// The survey result of one node.
 #[derive(Debug)]
 pub struct Surveyed {
     /// The address that was contacted, `host:port`.
     pub address: String,
     /// The node's status report, or the error.
     pub report: Result<NodeReport, OpenError>,
-    /// The services that the node reports.
     pub services: Vec<ServiceReport>,
 }
 
@@ -66,7 +64,6 @@ struct Survey<'a> {
     last_reply: Instant,
 }
 
-/// A node's status and services.
 type Reports = (NodeReport, Vec<ServiceReport>);
 
 struct Answer {

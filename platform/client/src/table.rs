@@ -46,7 +46,6 @@ impl<T> Table<T> {
         }
     }
 
-    /// Removes and returns the value with this id.
     pub(crate) fn take(&mut self, id: u64) -> Option<Sent<T>> {
         let (entry, uses) = (id as u32, (id >> 32) as u32);
         let slot = self.slots.get_mut(entry as usize).filter(|slot| slot.uses == uses)?;

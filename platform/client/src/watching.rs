@@ -30,7 +30,6 @@ pub(crate) struct NewWatch {
     pub(crate) waiting: Arc<Waiting>,
 }
 
-/// All watches.
 #[derive(Debug, Default)]
 pub(crate) struct Watching {
     watches: BTreeMap<u64, Live>,
@@ -69,7 +68,6 @@ impl Watching {
         self.watches.is_empty()
     }
 
-    /// Registers a new watch.
     pub(crate) fn accept(&mut self, watch: NewWatch) {
         let next = watch.options.from;
         let live = Live {
@@ -135,7 +133,6 @@ impl Watching {
         });
     }
 
-    /// The connection is gone.
     pub(crate) fn on_lost(&mut self) {
         self.asked.clear();
         for live in self.watches.values_mut().filter(|live| live.asked != Asked::Later) {
@@ -194,7 +191,6 @@ impl Watching {
         }
     }
 
-    /// Ends all watches with this error.
     pub(crate) fn end(&mut self, why: &WatchError) {
         for live in std::mem::take(&mut self.watches).into_values() {
             live.notify(Update::Ended(why.clone()));

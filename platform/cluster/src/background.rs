@@ -55,7 +55,6 @@ impl Background {
     }
 
     /// The exit status, if the process has ended.
-    /// Errors: any error from the system call.
     pub fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
         self.process.try_wait()
     }

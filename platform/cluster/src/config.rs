@@ -44,7 +44,6 @@ pub use settings::{Settings, WITHOUT_FILE};
 pub use tables::{Setting, TableType};
 pub use tls::TlsSettings;
 
-/// Maximum size of a configuration file.
 const MAX_BYTES: u64 = 16 << 20;
 
 /// The contents of `cluster.toml`, which clients read.
@@ -62,12 +61,10 @@ pub struct Cluster {
     pub engine: EngineName,
     /// The clients' TLS settings, if the nodes use TLS.
     pub tls: Option<TlsSettings>,
-    /// The nodes and their addresses.
     #[serde(rename = "node")]
     pub nodes: Vec<Member>,
 }
 
-/// A node of a cluster and its addresses.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Member {
@@ -126,7 +123,6 @@ pub struct Node {
     pub limits: LimitSettings,
     /// The TLS settings. With them the node also hosts the user service and checks permissions.
     pub tls: Option<TlsSettings>,
-    /// The nodes and their addresses.
     #[serde(rename = "node")]
     pub nodes: Vec<Member>,
 }
@@ -145,7 +141,6 @@ pub struct Listen {
 
 impl Cluster {
     /// Reads a `cluster.toml`.
-    /// Fails if the file cannot be read, or describes no cluster.
     pub fn read(path: &Path) -> Result<Self> {
         let text = read_text(path)?;
         let mut cluster: Self = parse(path, &text)?;
@@ -156,7 +151,6 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// The addresses of the nodes that serve HTTP.
     pub fn http_addresses(&self) -> Vec<String> {
         self.nodes.iter().filter_map(|node| node.http.clone()).collect()
     }
@@ -172,7 +166,6 @@ impl Cluster {
         }
     }
 
-    /// The file's text.
     pub fn to_toml(&self) -> String {
         let head =
             "# A synod cluster: its id, and where clients, peers and metrics of each node are.\n";
@@ -192,13 +185,11 @@ impl Cluster {
 
 impl Node {
     /// Reads and checks a node's file.
-    /// Fails if it is unreadable or invalid.
     pub fn read(path: &Path) -> Result<Self> {
         Self::of(path, &read_text(path)?)
     }
 
     /// Parses and checks `text`. Relative paths are resolved against the directory of `path`.
-    /// Fails if the text is invalid.
     pub fn of(path: &Path, text: &str) -> Result<Self> {
         let node = Self::from_text(text).map_err(|mut error| {
             error.set_input(Some(text));
@@ -233,7 +224,6 @@ impl Node {
         Ok(node)
     }
 
-    /// The file's text.
     pub fn to_toml(&self) -> String {
         let head =
             "# One synod node. Every setting has a default: see `docs/reference/config.md`.\n";
@@ -311,7 +301,6 @@ impl Node {
         me.expect("checked when the file was read")
     }
 
-    /// The client address of each node.
     pub fn clients(&self) -> SmallMap<NodeId, String> {
         self.nodes.iter().map(|member| (NodeId(member.id), member.client.clone())).collect()
     }
@@ -335,7 +324,6 @@ impl Listen {
 }
 
 /// Resolves `host:port` to its first address.
-/// Fails if the name does not resolve.
 pub fn resolve(address: &str) -> Result<SocketAddr> {
     let failed = |why: String| {
         let what = format!("cannot resolve {address}: {why}; nothing was changed");

@@ -14,7 +14,6 @@ use crate::error::{Error, Kind, Result};
 use crate::layout::CLUSTER_FILE;
 use crate::lock::{Holder, holder};
 
-/// The default cluster file of `synod up`.
 const DEFAULT_CLUSTER_FILE: &str = "synod-data/cluster.toml";
 
 /// The `cluster.toml` for a command that names no cluster, if any is in reach.

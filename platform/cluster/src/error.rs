@@ -25,11 +25,9 @@ pub enum Kind {
     System,
 }
 
-/// A result with this crate's error.
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
-    /// Creates an error with this message.
     pub fn new(kind: Kind, what: impl fmt::Display) -> Self {
         Self { kind, what: what.to_string() }
     }

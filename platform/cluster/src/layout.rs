@@ -22,7 +22,6 @@ pub use tables::assign_ports;
 pub const CLUSTER_FILE: &str = "cluster.toml";
 /// The name of the cluster file until all other files are written.
 const PENDING_FILE: &str = "cluster.toml.new";
-/// The default number of nodes.
 const DEFAULT_NODES: u64 = 3;
 /// The default client port of the first node.
 const DEFAULT_PORT: u16 = 7101;
@@ -211,7 +210,6 @@ fn add_services(file: &Path, services: &[String]) -> Result<()> {
 }
 
 /// Replaces a node's file durably. Only its owner can read it, since a service's table may hold a secret.
-/// Errors: any I/O error.
 pub fn write_node_file(file: &Path, text: &str) -> std::io::Result<()> {
     let mut replacement = Replacement::create(file, PRIVATE_MODE)?;
     replacement.write_all(text.as_bytes())?;
@@ -241,7 +239,6 @@ pub fn node_dir(dir: &Path, node: u64) -> PathBuf {
     dir.join(format!("node{node}"))
 }
 
-/// A node's log file.
 pub fn log_file(dir: &Path, node: u64) -> PathBuf {
     dir.join(format!("node{node}.log"))
 }

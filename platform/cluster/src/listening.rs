@@ -96,7 +96,6 @@ pub fn check_exposure(config: &Node, resolver: &Resolver) -> Result<()> {
 }
 
 /// Starts listening on the reserved addresses. Must be called within a runtime.
-/// Errors: any error from a socket.
 pub fn listen(taken: Vec<Reserved>) -> Result<Vec<TcpListener>> {
     let listen = |taken: Reserved| {
         let address = taken.address();

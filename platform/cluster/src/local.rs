@@ -87,7 +87,6 @@ impl Local {
 
     /// Writes the founding of the nodes in `dir` into its `cluster.toml`, so that copies of that file
     /// reach no later founding. Nodes of several foundings leave the file as it is.
-    /// Fails if the file cannot be replaced.
     pub fn record_founding(&self, dir: &Path) -> std::io::Result<()> {
         let stored = self.described.nodes.iter().filter_map(|member| {
             let node = Node::read(&layout::node_file(dir, member.id)).ok()?;

@@ -65,9 +65,7 @@ impl DirLock {
 /// The `synod up` that runs a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Holder {
-    /// The process id.
     pub pid: Pid,
-    /// Whether the process restarts killed nodes.
     pub restarts: bool,
 }
 

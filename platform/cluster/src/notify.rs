@@ -10,7 +10,6 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-/// Timeout for sending a notification.
 const SEND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Reports that the node has read its log and listens. Readiness does not include a leader, because
@@ -19,7 +18,6 @@ pub fn ready() {
     notify("READY=1");
 }
 
-/// Reports that the node has begun to stop.
 pub fn stopping() {
     notify("STOPPING=1");
 }

@@ -33,7 +33,6 @@ const FINAL_EXIT_CODES: [i32; 4] = [0, 2, 6, 7];
 /// The program whose command `node` runs a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Program {
-    /// The path of the executable.
     pub path: PathBuf,
     /// Arguments before `node`.
     pub arguments: Vec<OsString>,
@@ -41,7 +40,6 @@ pub struct Program {
 
 impl Program {
     /// The program of this process.
-    /// Fails if its path cannot be determined.
     pub fn this() -> io::Result<Self> {
         std::env::current_exe().map(Self::from)
     }
@@ -72,11 +70,9 @@ pub struct Processes {
     exit_sender: mpsc::Sender<Ended>,
 }
 
-/// A node that ended.
 #[derive(Clone, Debug)]
 pub struct Ended {
     pub node: u64,
-    /// The process id.
     pub pid: u32,
     /// A description of the exit, with the log's last message unless the node was killed.
     pub how: String,
@@ -159,7 +155,6 @@ impl Processes {
         self.started
     }
 
-    /// Whether no node is running.
     pub fn is_empty(&self) -> bool {
         self.running.is_empty()
     }

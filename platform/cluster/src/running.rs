@@ -168,7 +168,6 @@ impl Local {
     }
 
     /// Starts a node that was [requested](Self::start_requested). Returns its pid.
-    /// Fails if the process cannot be started.
     pub fn start_again(&mut self, dir: &Path, node: u64) -> Result<u32> {
         // The request goes first, so that a start that fails is not repeated.
         let file = request_file(dir, node);

@@ -40,7 +40,6 @@ impl Mark {
     }
 
     /// Puts this mark into `dir`.
-    /// Errors: any error of the file system.
     pub fn write(self, dir: &Path) -> io::Result<()> {
         let path = dir.join(FILE);
         match self {

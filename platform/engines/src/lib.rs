@@ -82,7 +82,6 @@ macro_rules! with_engine {
     };
 }
 
-/// A replicated log with its configuration and simulation metadata.
 pub trait Wired: Scripted {
     /// The names of its safety rules.
     const RULES: &'static [&'static str];
@@ -109,10 +108,8 @@ pub trait Wired: Scripted {
     /// Fails with [`ConfigError`], naming the setting.
     fn check(config: &Self::Config) -> Result<(), ConfigError>;
 
-    /// The node's part in its group.
     fn part(config: &Self::Config) -> &Part;
 
-    /// Copies the configuration with another part.
     fn with_part(config: &Self::Config, part: Part) -> Self::Config;
 }
 
@@ -122,7 +119,6 @@ impl EngineName {
         with_engine!(self, Log => Log::LACKS.contains(&setting))
     }
 
-    /// The names of the engine's safety rules.
     pub fn rules(self) -> &'static [&'static str] {
         with_engine!(self, Log => Log::RULES)
     }
@@ -142,7 +138,6 @@ impl EngineName {
         with_engine!(self, Log => Log::NAME)
     }
 
-    /// The engine of this name.
     pub fn named(name: &str) -> Option<Self> {
         Self::value_variants().iter().copied().find(|engine| engine.name() == name)
     }

@@ -7,7 +7,6 @@ use synod_log::{Bounds, Lease, Timing};
 /// and [`synod_raft::Config`] for their meanings, and [`synod_zab::Config`] for ZAB's own.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-#[allow(missing_docs, reason = "each is documented where it is used")]
 pub struct LogSettings {
     pub election_timeout_min_ms: Option<u64>,
     pub election_timeout_max_ms: Option<u64>,

@@ -38,7 +38,6 @@ use evidence::{Evidence, Source};
 /// Longest run of lost entries that is skipped. Each becomes an empty entry, which takes memory.
 const MAX_SKIPPED: u64 = 1 << 20;
 
-/// Entries by index, with their epochs.
 type Entries = BTreeMap<Index, (Epoch, Payload)>;
 
 /// The treatment of intact entries that follow a lost one.
@@ -57,7 +56,6 @@ pub struct Merge<'a> {
     founder: &'a Survivor,
     logs: Vec<NewLog<'a>>,
     snapshots: Vec<SnapshotParts>,
-    /// The result for each log.
     pub merged: Vec<Merged>,
 }
 
@@ -69,7 +67,6 @@ pub struct Merged {
     pub service: Option<String>,
     /// The last index in the snapshot with which the history starts.
     pub snapshot: Index,
-    /// The last index of the history.
     pub last: Index,
     /// The entries without a copy that is intact and known not to have been overwritten.
     pub lost: Vec<RangeInclusive<Index>>,

@@ -33,14 +33,12 @@ pub struct Choice {
     pub recovered: LogEnd,
 }
 
-/// The end of one node's log.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct LogEnd {
     pub node: NodeId,
     /// The last term, ballot or epoch.
     pub epoch: Epoch,
-    /// The last index.
     pub index: Index,
 }
 

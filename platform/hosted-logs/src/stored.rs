@@ -17,7 +17,6 @@ use crate::history::History;
 pub struct StoredLog {
     /// The group's members, as the node last knew them.
     pub members: Arc<Membership>,
-    /// The file of the snapshot, if there is one.
     snapshot_file: PathBuf,
     history: History,
 }

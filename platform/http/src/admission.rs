@@ -21,7 +21,6 @@ use crate::{Caller, Denial, Origin, RequestContext, Security, Service, Unidentif
 /// Marks the requests of the console's scripts.
 pub(crate) const CONSOLE: HeaderName = HeaderName::from_static("synod-console");
 
-/// The permission that a route requires.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Needs {
     /// Any authenticated user. The route gets the [`Caller`] and makes further checks itself.
@@ -30,7 +29,6 @@ pub enum Needs {
     Right(Kind),
 }
 
-/// The authentication state of one connection.
 pub(crate) struct ConnectionAuth {
     pub(crate) origin: Origin,
     /// The last caller, cached so that a password is verified only once.

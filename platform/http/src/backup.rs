@@ -67,11 +67,8 @@ pub enum Freshness {
 /// The inputs for a backup of this node.
 #[derive(Clone)]
 pub struct Sources {
-    /// The name of the replicated log.
     pub engine: &'static str,
-    /// The services to back up, by name.
     pub held: Vec<(&'static str, Freezer)>,
-    /// The services that the backup leaves out.
     pub left_out: Vec<LeftOut>,
     /// Returns a human-readable summary of a state, for example its number of keys.
     pub facts: fn(&Frozen) -> Map<String, Value>,

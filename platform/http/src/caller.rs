@@ -141,7 +141,6 @@ impl Caller {
         Self::new(security, origin, Identity::Untrusted(why))
     }
 
-    /// The reason why the caller is untrusted, if it is.
     pub(crate) fn distrust(&self) -> Option<&str> {
         if let Identity::Untrusted(why) = &self.identity { Some(why) } else { None }
     }
@@ -207,12 +206,10 @@ impl Caller {
         }
     }
 
-    /// The caller's IP address.
     pub fn address(&self) -> IpAddr {
         self.address
     }
 
-    /// Whether the caller uses TLS.
     pub fn is_secure(&self) -> bool {
         self.is_secure
     }
@@ -242,12 +239,10 @@ impl Caller {
         matches!(self.identity, Identity::Anonymous(Anonymous { relation: Relation::Stranger, .. }))
     }
 
-    /// Whether the caller has logged in with a password.
     pub fn is_by_password(&self) -> bool {
         matches!(self.identity, Identity::User(User { proof: Proof::Password(_), .. }))
     }
 
-    /// Whether the caller's credential is still valid.
     pub fn is_valid(&self) -> bool {
         !matches!(
             self.identity,

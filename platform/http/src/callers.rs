@@ -13,14 +13,11 @@ use synod_tls::CertificateId;
 /// Maximum number of entries. Beyond it, the older half of those without a connection is dropped.
 const MAX_ENTRIES: usize = 8_192;
 
-/// The login of a client.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Login {
-    /// The client has no user.
     Anonymous,
-    /// The client is this user.
     User(String),
     /// The client has no user, and needs none with TLS. The text says why.
     Exempt(String),
@@ -47,7 +44,6 @@ pub struct Client {
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Activity {
-    /// The number of open connections.
     pub open: u64,
     /// The time at which the last one was closed, in seconds since 1970; 0 if none was.
     pub closed_at_s: u64,

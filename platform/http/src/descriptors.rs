@@ -25,7 +25,6 @@ pub(crate) struct DescriptorPool {
     wanted: AtomicU64,
 }
 
-/// The source of one port's descriptors.
 #[derive(Debug)]
 pub(crate) struct PortShare {
     account: Account,

@@ -92,15 +92,12 @@ impl Default for HttpLimits {
 /// The known addresses of a node, as `host:port`.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct NodeAddresses {
-    /// The address for clients.
     pub client: Option<String>,
-    /// The address for other nodes.
     pub peer: Option<String>,
     /// The HTTP address.
     pub http: Option<String>,
 }
 
-/// The routes of the web console.
 #[derive(Clone, Default, Debug)]
 #[non_exhaustive]
 pub struct ConsoleRoutes {
@@ -216,17 +213,14 @@ impl HttpServer {
         Self { operated: self.operated.merge(routes), ..self }
     }
 
-    /// Adds the web console.
     pub fn with_console(self, console: ConsoleRoutes) -> Self {
         Self { console: Arc::new(console), ..self }
     }
 
-    /// The ids of the cluster and of this node.
     pub fn ids(&self) -> (ClusterId, NodeId) {
         (self.common.cluster, self.common.node)
     }
 
-    /// The HTTP address of each member, where it is known.
     pub fn http_addresses(&self) -> SmallMap<NodeId, String> {
         let members = pages::list_members(self).into_iter();
         members.filter_map(|member| Some((NodeId(member.node), member.http?))).collect()
@@ -304,7 +298,6 @@ impl HttpServer {
         timeout(limit, self.common.slots.all_free()).await.ok();
     }
 
-    /// Waits until the server is being stopped.
     pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
         self.common.run_state.stopping()
     }

@@ -76,12 +76,10 @@ impl HttpServer {
         self.services.find(name).map(Hosted::health).unwrap_or_default()
     }
 
-    /// The node that runs the services.
     pub fn node_control(&self) -> Option<&NodeControl> {
         self.services.node_control()
     }
 
-    /// The comparisons of this node's replica of the service `name`.
     pub fn comparison(&self, name: &str) -> Option<Comparison> {
         self.node_control()?.comparison(name)
     }

@@ -19,7 +19,6 @@ use crate::{AnnouncedPort, Page};
 pub trait Lifecycle: Send + Sync + 'static {
     /// Validates the service's configuration without changing anything. `synod node --check` and
     /// the node's start both call it. The directory may not exist yet.
-    /// The error is a message for the operator.
     fn check(_setup: &Setup<'_>) -> Result<(), String> {
         Ok(())
     }
@@ -27,7 +26,6 @@ pub trait Lifecycle: Send + Sync + 'static {
     /// Makes the data in the node's directory usable under a new cluster id, after `synod recover`
     /// or `synod repair --cluster`. Must be safe to repeat. A service that stores the id of the
     /// cluster or of the node outside the log must implement it.
-    /// The error is a message for the operator.
     fn adopt_identity(_dir: &Path, _cluster: ClusterId, _node: NodeId) -> Result<(), String> {
         Ok(())
     }
@@ -82,7 +80,6 @@ pub trait Lifecycle: Send + Sync + 'static {
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Setup<'a> {
-    /// The node's data directory.
     pub dir: &'a Path,
     pub cluster: ClusterId,
     pub node: NodeId,

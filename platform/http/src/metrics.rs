@@ -24,7 +24,6 @@ pub(crate) struct Metrics {
     health: HealthMetrics,
 }
 
-/// The figures that are found out for each scrape.
 #[derive(Default)]
 pub(crate) struct Sample {
     pub(crate) is_ready: bool,

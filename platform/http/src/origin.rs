@@ -20,19 +20,16 @@ pub struct Origin {
     /// The name in its certificate.
     pub(crate) name: Option<String>,
     pub(crate) provenance: Option<Provenance>,
-    /// The reason why the caller is untrusted, if it is.
     pub(crate) distrust: Option<Arc<str>>,
     /// The connection's entry in [the list of callers](crate::Security::origin).
     pub(crate) presence: Option<Arc<Presence>>,
 }
 
 impl Origin {
-    /// The caller's IP address.
     pub fn address(&self) -> IpAddr {
         self.address
     }
 
-    /// Whether the connection uses TLS.
     pub fn is_secure(&self) -> bool {
         self.is_secure
     }
@@ -54,7 +51,6 @@ impl Origin {
         self.source
     }
 
-    /// The same origin with another source.
     pub fn with_source(self, source: Source) -> Self {
         Self { source, ..self }
     }
@@ -71,7 +67,6 @@ impl Origin {
         Self { address, source, is_secure, name, provenance: None, distrust: None, presence: None }
     }
 
-    /// Reads the origin of a stream.
     pub fn of(stream: &Stream) -> Self {
         Self {
             address: address_of(stream.socket()),

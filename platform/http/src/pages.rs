@@ -186,7 +186,6 @@ pub(crate) fn list_members(server: &HttpServer) -> Vec<Member> {
     members.collect()
 }
 
-/// Builds a JSON response.
 pub(crate) fn json(value: &impl Serialize) -> Response {
     match serde_json::to_string(value) {
         Ok(json) => ([(header::CONTENT_TYPE, "application/json")], json + "\n").into_response(),

@@ -20,7 +20,6 @@ pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 /// Pause before a failed probe is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// The reason why a service is not ready.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Unready {
     /// The thread that serves clients does not answer.

@@ -46,7 +46,6 @@ impl RequestContext {
         }
     }
 
-    /// The server that received the request.
     pub fn server(&self) -> &HttpServer {
         &self.server
     }

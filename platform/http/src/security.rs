@@ -108,7 +108,6 @@ pub struct Security {
     logged: AtomicU64,
 }
 
-/// The reason why a caller was not identified.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Unidentified {
     /// The credential is missing or invalid.
@@ -215,7 +214,6 @@ impl Security {
         }
     }
 
-    /// The node's TLS, if it has any.
     pub fn tls(&self) -> Option<&Tls> {
         self.tls.get()
     }

@@ -17,7 +17,6 @@ pub trait Service: Send + Sync + 'static {
     /// The service's name: its key in `/status` and the prefix of its routes.
     fn name(&self) -> &str;
 
-    /// The status of the service's group on this node.
     fn status(&self) -> NodeStatus;
 
     /// Peers that are two processes each: see [`Handle::twins`](synod_runtime::Handle::twins).
@@ -48,7 +47,6 @@ pub trait Service: Send + Sync + 'static {
         None
     }
 
-    /// The node that runs the service's group.
     fn node_control(&self) -> Option<&NodeControl> {
         None
     }

@@ -162,7 +162,6 @@ impl Connection {
     }
 }
 
-/// Why a connection is no longer served.
 #[derive(PartialEq)]
 enum Ended {
     /// The last response was written, the client left, or it was idle for too long.

@@ -35,13 +35,11 @@ pub trait SharedRoutes: Send + Sync + 'static {
     ) -> Pin<Box<dyn Future<Output = Response> + Send>>;
 }
 
-/// The connection on which a request has arrived.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct HttpConnection {
     /// The caller.
     pub origin: Origin,
-    /// The account of the connection's memory.
     pub buffers: Buffers,
     /// The address at which the connection arrived. `None` if the client has already left.
     pub local: Option<SocketAddr>,

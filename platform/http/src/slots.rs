@@ -38,7 +38,6 @@ const BUSY: u64 = u64::MAX;
 /// Bounds on the connections of one protocol.
 #[derive(Clone, Copy, Debug)]
 pub struct SlotLimits {
-    /// Maximum number of concurrent connections.
     pub max: u32,
     /// Minimum idle time before a connection can be evicted, in milliseconds.
     pub min_rest_ms: u64,
@@ -50,17 +49,14 @@ pub struct SlotLimits {
     pub silence_ms: u64,
 }
 
-/// The connection slots of one protocol.
 #[derive(Debug)]
 pub struct ConnectionSlots {
     pub(crate) limits: SlotLimits,
     free: Arc<Semaphore>,
     /// Limits the connections that wait for a slot or are being refused.
     pub(crate) overflow: Arc<Semaphore>,
-    /// Connections that were refused.
     pub refused: Counter,
     occupants: Mutex<BTreeMap<u64, Arc<Occupant>>>,
-    /// The number of connections that wait for a slot.
     waiting: AtomicUsize,
     next_id: AtomicU64,
     began: Instant,
@@ -169,7 +165,6 @@ impl ConnectionSlots {
         self.free.available_permits() == 0 && !self.lock().values().any(is_evictable)
     }
 
-    /// Waits until all slots are free.
     pub async fn all_free(&self) {
         for slots in [self].into_iter().chain(self.reserve.as_deref()) {
             drop(slots.free.acquire_many(slots.limits.max).await);
@@ -239,7 +234,6 @@ impl ConnectionSlots {
 }
 
 impl ConnectionSlot {
-    /// Marks the connection as idle or busy.
     pub fn set_idle(&self, is_idle: bool) {
         let since = &self.occupant.idle_since;
         match (is_idle, since.load(Ordering::Relaxed)) {

@@ -19,7 +19,6 @@ pub struct Status {
     #[serde(flatten)]
     pub log: Log,
     pub ready: bool,
-    /// The reason why the node is not ready.
     pub reason: Option<String>,
     /// `ample` or `low`.
     pub disk: String,

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use synod_codec::{decode, to_vec};
 use synod_consensus::{Index, Refusal, RestoreError, Role, StateMachine};
-use synod_engine::{SmallMap, ClusterId, NodeId};
+use synod_engine::{ClusterId, NodeId, SmallMap};
 use synod_io::sync::lock;
 use synod_raft::{Config, Raft};
 use synod_runtime::{Node, NodeConfig, Oneshot, Operation, Outcome, start};
@@ -83,7 +83,6 @@ impl StateMachine for Tray {
     }
 }
 
-/// A running node.
 struct Running {
     node: Node<Tray, Oneshot<Tray>>,
     http: HttpServer,

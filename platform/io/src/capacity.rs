@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 #[cfg(unix)]
 use rustix::process::{Resource, getrlimit};
 
-/// The directories of this process's cgroups.
 pub fn own_cgroups() -> Vec<PathBuf> {
     let read = |path| fs::read_to_string(path).unwrap_or_default();
     own_groups(&read("/proc/self/cgroup"), &read("/proc/self/mountinfo"))

@@ -17,7 +17,6 @@ pub enum Action<E: Engine> {
     /// Start a task, and report its end with [`Input::TaskDone`].
     StartTask(TaskId, E::Task),
     AbortTask(TaskId),
-    /// Handle an event.
     Emit(E::Event),
 }
 
@@ -47,7 +46,6 @@ impl<E: Engine> Driver<E> {
         driver
     }
 
-    /// The engine, for reading its state.
     pub fn engine(&self) -> &E {
         &self.engine
     }

@@ -18,7 +18,6 @@ pub fn parse(text: &str) -> Result<Duration, String> {
 }
 
 /// Like [`parse`], but refuses zero.
-/// The error is a message for the user.
 pub fn parse_nonzero(text: &str) -> Result<Duration, String> {
     match parse(text)? {
         Duration::ZERO => Err("the duration must be greater than zero".into()),

@@ -60,7 +60,6 @@ impl Replacement {
     /// Starts to replace a file that has only one writer at a time. The umask applies to `mode`.
     ///
     /// The temporary file is `path` plus `.new`, so killed processes leave at most one behind.
-    /// Fails if the temporary file cannot be created.
     pub fn create(path: &Path, mode: u32) -> io::Result<Self> {
         let temporary = path.with_added_extension("new");
         let name = temporary.file_name().ok_or(io::ErrorKind::InvalidFilename)?;
@@ -71,7 +70,6 @@ impl Replacement {
 
     /// Like [`Replacement::create`], with a hidden, random name for the temporary file. Use this
     /// in a user's directory, and where several writers may race.
-    /// Fails if the temporary file cannot be created.
     pub fn create_unique(path: &Path, mode: u32) -> io::Result<Self> {
         Self::open(tempfile::Builder::new().prefix(".synod-"), path, mode)
     }
@@ -121,14 +119,12 @@ impl Write for Replacement {
 }
 
 /// Renames a file within its directory, durably. The caller has already synced its contents.
-/// Errors: any I/O error.
 pub fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     sync_parent(to)
 }
 
 /// Creates a directory and its missing ancestors, durably.
-/// Errors: any I/O error.
 pub fn create_dir_durably(path: &Path) -> io::Result<()> {
     let path = std::path::absolute(path)?;
     let missing: Vec<&Path> = path.ancestors().take_while(|level| !level.exists()).collect();
@@ -137,7 +133,6 @@ pub fn create_dir_durably(path: &Path) -> io::Result<()> {
 }
 
 /// Makes the creation, renaming and removal of entries in `dir` durable. Does nothing on Windows.
-/// Errors: any I/O error.
 pub fn sync_dir(dir: &Path) -> io::Result<()> {
     // Windows does not open a directory as a file.
     if cfg!(windows) { Ok(()) } else { File::open(dir)?.sync_all() }

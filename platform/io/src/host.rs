@@ -5,7 +5,6 @@ use std::ffi::OsString;
 use std::io;
 use std::process::{Command, Stdio};
 
-/// This machine's host name.
 #[cfg(unix)]
 pub fn name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()

@@ -35,7 +35,6 @@ pub struct Journal {
     size_bytes: u64,
 }
 
-/// The failure of [`Journal::rewrite`].
 #[derive(Debug)]
 pub enum RewriteError {
     /// The journal has its old records, and can still be used.

@@ -24,7 +24,6 @@ use netstat as system;
 use sock_diag as system;
 pub use unmapped::is_ambiguous;
 
-/// The transport protocol of a socket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Transport {
     Tcp,

@@ -117,7 +117,6 @@ impl KeyFile {
         Self { path: path.into(), loaded: Arc::new(Mutex::new(loaded)) }
     }
 
-    /// The current keys.
     pub(crate) fn keys(&self, now: Instant) -> Keys {
         let mut loaded = lock(&self.loaded);
         if now < loaded.read_at + RELOAD_INTERVAL {

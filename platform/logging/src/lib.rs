@@ -38,10 +38,8 @@ pub use output::Output;
 pub use panics::exit_on_panic;
 pub use writer::BackgroundWriter;
 
-/// The format of log lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Format {
-    /// Plain text.
     Text,
     /// One JSON object per line.
     Json,

@@ -5,13 +5,10 @@ use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
-/// A destination of the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Output {
-    /// Standard error.
     Stderr,
-    /// Standard output.
     Stdout,
     /// A file to which lines are appended. It is created if necessary.
     File(PathBuf),

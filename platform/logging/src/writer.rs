@@ -80,7 +80,6 @@ impl Lines {
 impl BackgroundWriter {
     /// Starts the thread, which passes the lines to `write`. `name` names the thread and appears in
     /// warnings.
-    /// Fails if the thread cannot be started.
     pub fn start(
         name: &'static str,
         write: impl FnMut(&[u8]) -> io::Result<usize> + Send + 'static,

@@ -46,13 +46,11 @@ impl Error {
     }
 
     /// Marks an unknown outcome, such as a timeout, as no sign of a crashed server.
-    #[must_use]
     pub fn without_crash(self) -> Self {
         Self { lost_server: None, ..self }
     }
 
     /// Creates the error of a server that passes the request on to `target`, if it knows one.
-    #[must_use]
     pub fn not_leader(address: &str, target: Option<String>) -> Self {
         let error = Self::new(Outcome::Unavailable, address, "the node is not the leader");
         Self { redirect: target, ..error }

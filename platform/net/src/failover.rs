@@ -27,7 +27,6 @@ impl Retry {
 
     /// Tries all servers in rounds that are `pause` apart. No attempt starts after `timeout`, but
     /// a running attempt is not interrupted: it needs a timeout of its own.
-    #[must_use]
     pub const fn within(timeout: Duration, pause: Duration) -> Self {
         Self { timeout: Some(timeout), pause, is_repeatable: false }
     }
@@ -35,7 +34,6 @@ impl Retry {
     /// Sets whether the request may take effect twice. If so, it is also retried after
     /// [`Outcome::Unknown`], until a second server has broken off while it had the request. The
     /// request may be the cause, and must not end one leader after another. The default is `false`.
-    #[must_use]
     pub const fn repeatable(self, is_repeatable: bool) -> Self {
         Self { is_repeatable, ..self }
     }
@@ -69,7 +67,6 @@ impl Order {
 
 impl Failover {
     /// Starts with `addresses` (`host:port`) in the given order.
-    #[must_use]
     pub fn new(addresses: Vec<String>) -> Self {
         Self(Mutex::new(Order { preferred: None, addresses }))
     }

@@ -104,7 +104,6 @@ impl<S: AsyncRead + Unpin> Framed<S> {
 
 impl<S: AsyncWrite + Unpin> Framed<S> {
     /// Writes encoded messages, and flushes them as a TLS stream requires. Not cancel safe.
-    /// Errors: an error of the stream.
     pub async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.stream.write_all(bytes).await?;
         self.stream.flush().await

@@ -10,7 +10,6 @@ const INTERVALS: u32 = 3;
 
 /// Breaks an idle connection whose peer has answered no probe for `timeout`, or for 3 s if that is
 /// longer. On Linux, the time of [`set_delivery_timeout`] takes precedence.
-/// Fails if the system refuses the option.
 pub fn probe_when_idle(socket: &Socket, timeout: Duration) -> io::Result<()> {
     // The kernel counts whole seconds. The first interval passes before the first probe.
     let interval = (timeout / INTERVALS).max(Duration::from_secs(1));
@@ -19,7 +18,6 @@ pub fn probe_when_idle(socket: &Socket, timeout: Duration) -> io::Result<()> {
 }
 
 /// Breaks the connection if the peer does not acknowledge data, or has no room for it, for `timeout`.
-/// Fails if the system refuses the option.
 pub fn set_delivery_timeout(socket: &Socket, timeout: Duration) -> io::Result<()> {
     #[cfg(target_os = "macos")]
     {

@@ -14,13 +14,11 @@ const MAX_WALKS: usize = 5;
 /// Identifies a process. A pid may be reused, but not with the same start time in the same boot.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Process {
-    /// The process id.
     pub pid: i32,
     start_ticks: u64,
     boot: String,
 }
 
-/// The id of this boot of the machine.
 pub fn boot() -> String {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default()
 }
@@ -41,7 +39,6 @@ impl Process {
         Stat::read(self.pid).filter(|now| now.start_ticks == self.start_ticks)
     }
 
-    /// Whether the process still runs.
     pub fn is_alive(&self) -> bool {
         self.stat().is_some()
     }
@@ -65,10 +62,8 @@ impl Process {
 /// Fields of `/proc/PID/stat` for a live process.
 #[derive(Clone, Copy, Debug)]
 pub struct Stat {
-    /// The process id.
     pub pid: i32,
     parent: i32,
-    /// The id of the process group.
     pub group: i32,
     session: i32,
     start_ticks: u64,
@@ -96,7 +91,6 @@ impl Stat {
         })
     }
 
-    /// Whether the process still runs.
     pub fn is_alive(&self) -> bool {
         Self::read(self.pid).is_some_and(|now| now.start_ticks == self.start_ticks)
     }
@@ -157,7 +151,6 @@ impl Table {
         self.children.get(&pid).cloned().unwrap_or_default()
     }
 
-    /// The processes below `pid`.
     pub fn descendants(&self, pid: i32) -> Vec<Stat> {
         self.with_descendants(self.children(pid))
     }

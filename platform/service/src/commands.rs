@@ -70,7 +70,6 @@ impl Commands {
     }
 }
 
-/// A heading of `synod --help`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Heading {
@@ -101,7 +100,6 @@ impl Heading {
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Place {
-    /// The heading above the command.
     pub heading: Heading,
     /// Lower ranks come first. The program's own commands have 10, 20 and so on.
     pub rank: u16,
@@ -113,13 +111,11 @@ pub struct Place {
 pub struct UpFlag {
     /// The name, without dashes.
     pub name: &'static str,
-    /// The description in `--help`.
     pub help: &'static str,
     /// The flag's effect on the cluster's files.
     pub effect: Effect,
 }
 
-/// The effect of an [`UpFlag`].
 #[derive(Clone, Copy, Debug)]
 pub enum Effect {
     /// Sets the key with the flag's name to `true` in this service's table. The flag is refused

@@ -11,14 +11,11 @@ use synod_http::{Lifecycle, Setup};
 #[derive(Clone, Copy, Debug)]
 pub struct Offline {
     pub(crate) check: fn(&Setup<'_>) -> Result<(), ErrorMessage>,
-    /// See [`Lifecycle::adopt_identity`].
     pub adopt_identity: fn(&Path, ClusterId, NodeId) -> Result<(), String>,
-    /// See [`Lifecycle::external_data`].
     pub external_data: fn() -> Option<ExternalData>,
 }
 
 impl Offline {
-    /// The functions of `L`.
     pub const fn of<L: Lifecycle>() -> Self {
         Self {
             check: |setup| Ok(L::check(setup)?),

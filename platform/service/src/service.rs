@@ -101,7 +101,6 @@ impl Service {
     }
 
     /// Validates the service's configuration on the node with this file. Changes nothing.
-    /// The error is a message for the operator.
     pub fn check(&self, file: &Node) -> Result<(), String> {
         let mut setup = Setup::new(&file.dir, file.cluster(), file.id());
         setup.lacks_http = file.me().http.is_none() && !file.joins_all_services();

@@ -12,7 +12,6 @@ use synod_engine::NodeId;
 const PREFIX: &str = "survivor-";
 
 /// Durably records in `dir` that `node` is expected to join.
-/// Fails if the directory cannot be written.
 pub fn record(dir: &Path, node: NodeId) -> io::Result<()> {
     File::create(dir.join(format!("{PREFIX}{}", node.0)))?;
     File::open(dir)?.sync_all()

@@ -8,7 +8,6 @@ use crate::Member;
 /// A node's identity, seeds and timeouts. The defaults suit one data centre.
 #[derive(Clone, Debug)]
 pub struct Config<R = Sound> {
-    /// This node.
     pub node: NodeId,
     /// This node's address for its peers: opaque bytes, at most [`Member::MAX_ADDRESS_BYTES`].
     pub address: Bytes,

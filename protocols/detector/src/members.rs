@@ -25,7 +25,6 @@ pub enum Health {
 
 impl Health {
     /// Whether the state is alive or suspect, so that the node still counts as a member.
-    #[must_use]
     pub fn is_live(self) -> bool {
         self <= Self::Suspect
     }
@@ -34,11 +33,9 @@ impl Health {
 /// A node's record of one member.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Member {
-    /// The member's id.
     pub node: NodeId,
     /// A version that only the member itself raises, to override claims about it.
     pub incarnation: u64,
-    /// The member's state.
     pub health: Health,
     /// The member's [`Config::address`](crate::Config::address).
     pub address: Bytes,

@@ -60,7 +60,6 @@ pub enum Kind {
 /// A member record that is disseminated.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Update {
-    /// The record.
     pub member: Member,
     /// For a suspect, the nodes whose own probes of it failed.
     pub accusers: Vec<NodeId>,

@@ -31,7 +31,6 @@ pub struct Swim<R = Sound> {
     own: Member,
     members: Members,
     seeds: BTreeSet<NodeId>,
-    /// The suspicion of each suspect member.
     suspicions: BTreeMap<NodeId, Suspicion>,
     /// Members with a pending update, and the number of times it was sent.
     news: BTreeMap<NodeId, u32>,
@@ -127,13 +126,11 @@ impl<R: Rules> Engine for Swim<R> {
 impl<R: Rules> Swim<R> {
     /// The state of `node`. `None` if it was not seen alive since this node started, or was
     /// forgotten.
-    #[must_use]
     pub fn health(&self, node: NodeId) -> Option<Health> {
         self.member(node).map(|member| member.health)
     }
 
     /// The record of `node`, which may be this node.
-    #[must_use]
     pub fn member(&self, node: NodeId) -> Option<&Member> {
         if node == self.own.node { Some(&self.own) } else { self.members.get(node) }
     }

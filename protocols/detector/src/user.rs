@@ -16,7 +16,6 @@ pub enum Request {
     Leave,
 }
 
-/// An event for the local user.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Event {
     /// Another member is new, or its health or address changed.
@@ -30,7 +29,6 @@ pub enum Event {
     Left,
 }
 
-/// The timers of a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
     /// A protocol period ends and the next begins.

@@ -13,7 +13,6 @@ pub struct View {
     pub slowdown: u32,
     /// Other members that are alive.
     pub alive: usize,
-    /// Members that are suspect.
     pub suspect: usize,
 }
 

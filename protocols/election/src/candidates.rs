@@ -13,7 +13,6 @@ use synod_engine::NodeId;
 pub struct Candidates(Arc<[NodeId]>);
 
 impl Candidates {
-    /// Creates a set without duplicates.
     pub fn new(nodes: impl IntoIterator<Item = NodeId>) -> Self {
         let mut nodes: Vec<_> = nodes.into_iter().collect();
         nodes.sort_unstable();
@@ -31,12 +30,10 @@ impl Candidates {
         self.0.iter().copied()
     }
 
-    /// The number of candidates.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there are no candidates.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -51,7 +48,6 @@ impl Candidates {
         &self.0[self.0.partition_point(|other| *other <= node)..]
     }
 
-    /// All candidates except `node`.
     pub fn others(&self, node: NodeId) -> impl Iterator<Item = NodeId> + '_ {
         self.iter().filter(move |other| *other != node)
     }

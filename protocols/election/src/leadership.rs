@@ -15,7 +15,6 @@ use synod_engine::{Engine, NodeId};
 pub struct Leadership {
     /// The epoch. Compared first.
     pub epoch: Epoch,
-    /// The node that leads in this epoch.
     pub leader: NodeId,
 }
 

@@ -21,7 +21,6 @@ pub(crate) struct Past {
 }
 
 impl Past {
-    /// The highest epoch known.
     pub(crate) fn known(self) -> Epoch {
         self.known
     }

@@ -13,7 +13,6 @@ use crate::rumors::RUMOR_OVERHEAD_BYTES;
 /// nodes.
 #[derive(Clone, Debug)]
 pub struct Config<R = Sound> {
-    /// This node.
     pub node: NodeId,
     /// All nodes, including this one, sorted by id. Shared by all nodes of a process.
     pub members: Arc<[NodeId]>,

@@ -19,8 +19,6 @@ pub struct Sanity {
 }
 
 impl Sanity {
-    /// Creates a checker for nodes with these limits.
-    #[must_use]
     pub fn new(max_rumors: usize, max_packet_bytes: usize) -> Self {
         Self { max_rumors, max_packet_bytes, started: BTreeMap::new(), received: SmallMap::new() }
     }

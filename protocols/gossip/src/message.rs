@@ -11,7 +11,6 @@ use synod_engine::Class;
 
 use crate::{Rumor, RumorId};
 
-/// A message between gossiping nodes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Message {
     /// The call of a round (section 1.4): to one other node.
@@ -33,10 +32,8 @@ pub enum Message {
     },
 }
 
-/// A receiver's feedback on one rumor.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct RumorFeedback {
-    /// The rumor's id.
     pub id: RumorId,
     /// Whether the rumor was new to the receiver in the current round.
     pub news: bool,

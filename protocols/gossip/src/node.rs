@@ -79,13 +79,11 @@ impl<R: Rules> Engine for Gossip<R> {
 
 impl<R: Rules> Gossip<R> {
     /// Whether this node has received the rumor and still remembers it.
-    #[must_use]
     pub fn knows(&self, id: RumorId) -> bool {
         self.rumors.knows(id)
     }
 
     /// Whether this node is still spreading the rumor.
-    #[must_use]
     pub fn spreads(&self, id: RumorId) -> bool {
         self.rumors.is_hot(id)
     }

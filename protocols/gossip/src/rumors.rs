@@ -13,10 +13,8 @@ use crate::{Config, Judgement, Rules, Stop};
 /// A rumor's overhead in a packet: its id, its length and its verdict in the feedback, rounded up.
 pub(crate) const RUMOR_OVERHEAD_BYTES: usize = 32;
 
-/// The id of a rumor.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct RumorId {
-    /// The node that started the rumor.
     pub origin: NodeId,
     /// A random number, because a counter would not survive a restart of the origin.
     pub number: u64,
@@ -26,7 +24,6 @@ pub struct RumorId {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Rumor {
     pub id: RumorId,
-    /// The payload.
     pub content: Bytes,
 }
 
@@ -43,7 +40,6 @@ impl fmt::Display for RumorId {
     }
 }
 
-/// The rumors that a node knows.
 #[derive(Clone, Default, Hash)]
 pub(crate) struct Rumors {
     hot: BTreeMap<RumorId, Hot>,
@@ -158,7 +154,6 @@ impl Rumors {
         });
     }
 
-    /// Whether the node remembers this rumor.
     pub(crate) fn knows(&self, id: RumorId) -> bool {
         self.hot.contains_key(&id) || self.cold.contains(&id)
     }

@@ -7,49 +7,36 @@ use synod_engine::Token;
 
 use crate::{Rumor, RumorId};
 
-/// A request from the local user.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Request {
     /// Starts a rumor with this payload. Ends in [`Event::Started`] or [`Event::Refused`].
     Start(Bytes),
 }
 
-/// An event for the local user.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Event {
     /// The rumor was started, and spreads from the next round on.
     Started {
-        /// The request.
         token: Token,
         /// The rumor, with its new id.
         rumor: Rumor,
     },
     /// The rumor was not started. No state changed.
-    Refused {
-        /// The request.
-        token: Token,
-        /// The reason.
-        refusal: Refusal,
-    },
+    Refused { token: Token, refusal: Refusal },
     /// A new rumor arrived from a peer.
     Heard(Rumor),
     /// This rumor was evicted to make room. It may be reported as new again.
     Forgot(RumorId),
 }
 
-/// The reason why a rumor was not started.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Refusal {
     /// The node is full of hot rumors. Retry later.
     Busy,
     /// The rumor is too large and will never be started.
-    TooLarge {
-        /// The maximum size of a rumor.
-        max_bytes: usize,
-    },
+    TooLarge { max_bytes: usize },
 }
 
-/// The one timer of a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
     /// The round ends and the next begins.

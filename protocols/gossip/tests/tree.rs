@@ -31,7 +31,6 @@ impl Rows {
     }
 }
 
-/// The cost of a comparison.
 #[derive(Default, Debug)]
 struct Cost {
     messages: usize,

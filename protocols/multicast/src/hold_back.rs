@@ -16,7 +16,6 @@ use crate::{Framing, Multicast, Order, Packet, Rules};
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct HeldBack {
-    /// The member that sent the message.
     pub sender: NodeId,
     /// The message's number among those of its sender, from 1.
     pub number: u64,
@@ -26,7 +25,6 @@ pub struct HeldBack {
     pub waits_for: Wait,
 }
 
-/// The reason why a message is held back.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]

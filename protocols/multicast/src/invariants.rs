@@ -18,7 +18,6 @@ pub struct Bounded {
 
 impl Bounded {
     /// Creates a checker for the bounds in `config`.
-    #[must_use]
     pub fn of<R>(config: &Config<R>) -> Self {
         Self {
             max_message_bytes: config.max_message_bytes,

@@ -93,7 +93,6 @@ impl<R: Rules> Multicast<R> {
         self.advance_change(context);
     }
 
-    /// Handles a member's flush for a proposed view.
     pub(crate) fn flushed(
         &mut self,
         context: &mut Context<'_, Self>,

@@ -42,7 +42,6 @@ pub enum Message {
         view: ViewId,
         /// The index of the original sender.
         of: u8,
-        /// The packet.
         packet: Arc<Packet>,
         /// In a retransmission, the requester's index and the timestamp of its request.
         answers: Option<(u8, u32)>,
@@ -72,7 +71,6 @@ pub enum Message {
         of: u8,
         /// The index of the member that should reply.
         asks: u8,
-        /// The numbers of the missing packets.
         missing: Runs,
         /// The requester's clock, in microseconds. The reply echoes it.
         stamp_us: u32,
@@ -97,12 +95,10 @@ pub enum Message {
     },
 }
 
-/// See [`Message::Hello`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Hello {
     /// The sender's view.
     pub view: ViewId,
-    /// The members of that view.
     pub members: Arc<[Member]>,
     /// In a reply, the view named in the receiver's greeting. This lets the receiver recognize
     /// stale replies.

@@ -161,20 +161,17 @@ impl<R: Rules> Engine for Multicast<R> {
 impl<R: Rules> Multicast<R> {
     /// Whether the backlog has room for a payload of usual size. Check this before
     /// [`Request::Cast`] to apply backpressure.
-    #[must_use]
     pub fn has_room(&self) -> bool {
         self.backlog.size_bytes() <= self.config.max_backlog_bytes / 2
     }
 
     /// This node's message and packet counters since it started.
-    #[must_use]
     pub fn counts(&self) -> Counts {
         self.counts
     }
 
     /// By sender, the number of messages that were sent since this member joined and that catch-up could not bring.
     /// Always empty if [`Config::past_messages`] is 0. An [`Event::Lost`] follows each increase.
-    #[must_use]
     pub fn missed(&self) -> &SmallMap<NodeId, u64> {
         self.past.missed()
     }
@@ -185,25 +182,20 @@ impl<R: Rules> Multicast<R> {
     }
 
     /// The members of the current view, including this node, sorted by id.
-    #[must_use]
     pub fn members(&self) -> &[Member] {
         &self.group.members
     }
 
     /// The number of packets stored because some member may still lack them.
-    #[must_use]
     pub fn remembered(&self) -> usize {
         self.group.streams.iter().map(Stream::len).sum()
     }
 
     /// Whether all accepted messages have been sent.
-    #[must_use]
     pub fn is_idle(&self) -> bool {
         self.backlog.is_empty()
     }
 
-    /// Whether this node has left the group.
-    #[must_use]
     pub fn has_left(&self) -> bool {
         self.stage == Stage::Left
     }

@@ -44,7 +44,6 @@ impl Runs {
         lengths.fold(self.after, u64::saturating_add)
     }
 
-    /// Whether the set contains `number`.
     pub fn contains(&self, number: u64) -> bool {
         let mut end = self.after;
         self.runs.iter().any(|(left_out, taken)| {

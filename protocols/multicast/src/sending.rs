@@ -139,7 +139,6 @@ impl<R: Rules> Multicast<R> {
         }
     }
 
-    /// Handles a member's status.
     pub(crate) fn status_received(
         &mut self,
         context: &Context<'_, Self>,

@@ -27,18 +27,15 @@ impl Order {
     pub const ALL: [Self; 4] = [Self::Unordered, Self::Fifo, Self::Causal, Self::Total];
 }
 
-/// A request from the local user.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Request {
     /// Sends a message to all members, including this one. Ends in [`Event::Sent`] or
     /// [`Event::Refused`].
     Cast {
-        /// The delivery order.
         order: Order,
         /// Whether all members must have the message before any delivers it, so that it survives
         /// the crash of a member that delivered it. Takes two more hops.
         uniform: bool,
-        /// The message.
         payload: Bytes,
     },
     /// Leaves the group once all members have this member's messages. Ends in [`Event::Left`].
@@ -133,7 +130,6 @@ pub enum Refusal {
     Leaving,
 }
 
-/// The timers of a member.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
     /// Sends a heartbeat and checks for failed members.

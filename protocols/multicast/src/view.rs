@@ -8,16 +8,12 @@ use synod_engine::NodeId;
 
 use crate::ViewId;
 
-/// A member's current view and counters.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct View {
-    /// The id of the current view.
     pub id: ViewId,
     /// The members of the view, sorted by id.
     pub members: Vec<NodeId>,
-    /// Whether a view change is in progress.
     pub is_changing: bool,
-    /// The member's counters.
     pub counts: Counts,
 }
 

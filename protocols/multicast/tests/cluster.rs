@@ -8,12 +8,10 @@ use synod_multicast::{Config, Event, Multicast, Order, Request};
 pub(crate) use synod_stage::Fate;
 use synod_stage::{Stepper, TimedCluster};
 
-/// The one-way latency of a message.
 pub(crate) const HOP: Duration = Duration::from_micros(100);
 
 pub(crate) type Cluster = TimedCluster<Multicast>;
 
-/// Cluster helpers that are specific to multicast.
 pub(crate) trait Group {
     /// Starts `count` members, numbered from 1, and runs until they share a view.
     fn new(count: u64, adjust: impl Fn(&mut Config)) -> Self;

@@ -14,10 +14,8 @@ use synod_log::{ForwardedIndexes, Histories};
 use crate::role::Role;
 use crate::{AppendResult, Message, Raft, Record, Rules, Term};
 
-/// The invariant checker, with the history that it needs.
 #[derive(Clone, Hash, Debug, Default)]
 pub struct Invariants {
-    /// The leader of each term.
     leaders: SmallMap<Term, NodeId>,
     /// The history of all logs and commits.
     histories: Histories,

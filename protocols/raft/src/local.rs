@@ -75,7 +75,6 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Handles the result of a task.
     pub(crate) fn task_done(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -98,7 +97,6 @@ impl<R: Rules> Raft<R> {
         }
     }
 
-    /// Handles a request of the local user.
     pub(crate) fn request(
         &mut self,
         context: &mut Context<'_, Self>,

@@ -55,7 +55,6 @@ pub enum Message {
         /// The last entry of the sender's log.
         last: EntryId,
     },
-    /// Answer to `PreVote`.
     PreVoteReply {
         /// The term that was asked about if granted, else the sender's own.
         term: Term,
@@ -66,7 +65,6 @@ pub enum Message {
     },
     /// RequestVote: from a candidate to all (§5.2).
     Vote {
-        /// The candidate's term.
         term: Term,
         /// The last entry of the candidate's log (§5.4.1).
         last: EntryId,
@@ -76,26 +74,22 @@ pub enum Message {
     },
     /// Answer to `Vote`. A candidate sends its own vote to itself in this form.
     VoteReply {
-        /// The voter's term.
         term: Term,
         /// Whether the sender votes for the candidate.
         granted: bool,
     },
     /// AppendEntries: from the leader to a follower (§5.3).
     Append {
-        /// The leader's term.
         term: Term,
         /// The entry before the new ones.
         previous: EntryId,
         /// The new entries, or `None` to probe how far the logs agree.
         entries: Option<Batch>,
-        /// The leader's commit index.
         commit: Index,
     },
     /// Answer to `Append` and `Install`. A leader acknowledges its own disk writes to itself in
     /// this form.
     AppendReply {
-        /// The follower's term.
         term: Term,
         /// The extent to which the logs agree.
         result: AppendResult,
@@ -103,7 +97,6 @@ pub enum Message {
     /// AppendEntries without entries: shows that the leader is alive (§5.2) and carries its commit
     /// index.
     Heartbeat {
-        /// The leader's term.
         term: Term,
         /// The leader's commit index. Applies only as far as the follower knows that the logs
         /// agree.
@@ -117,7 +110,6 @@ pub enum Message {
     },
     /// Answer to a `Heartbeat` that asks for one.
     HeartbeatReply {
-        /// The follower's term.
         term: Term,
         /// The round answered.
         round: u64,
@@ -126,7 +118,6 @@ pub enum Message {
     },
     /// Asks the target of a leadership transfer to campaign at once (thesis §3.10).
     TimeoutNow {
-        /// The leader's term.
         term: Term,
         /// The leader's last entry. The message applies only if the receiver's log ends with this
         /// entry, so a late copy is ignored once the follower has received more.
@@ -135,34 +126,27 @@ pub enum Message {
     /// Requests the index that reads must wait for. A follower or learner sends one to its leader
     /// for all its waiting reads (thesis §6.4).
     ReadIndex {
-        /// The follower's term.
         term: Term,
         /// The id of the request, echoed in the reply.
         id: ReadId,
     },
-    /// Answer to `ReadIndex`.
     ReadIndexReply {
-        /// The sender's term.
         term: Term,
-        /// The id of the request.
         id: ReadId,
         /// The read index, or the reason for refusal.
         result: ReadResult,
     },
     /// Proposals of a follower's user.
     Forward {
-        /// The follower's term.
         term: Term,
         /// The lane: the follower's randomly chosen sequence id.
         lane: u64,
         /// The number of the first proposal.
         first: u64,
-        /// The proposed commands.
         commands: Vec<Bytes>,
     },
     /// Answer to all or part of a `Forward`. Sent before the entries.
     Forwarded {
-        /// The leader's term.
         term: Term,
         /// The lane of the `Forward` that this message answers.
         lane: u64,
@@ -173,7 +157,6 @@ pub enum Message {
     },
     /// Announces that the idle leader hibernates, and lets its followers do the same.
     Rest {
-        /// The leader's term.
         term: Term,
         /// The leader's last entry, which is committed.
         last: EntryId,
@@ -181,7 +164,6 @@ pub enum Message {
     /// Requests missing entries. Sent after a failed campaign to a node whose log is more up to
     /// date. See the private module `catch_up`.
     Pull {
-        /// The sender's term.
         term: Term,
         /// The last entry of the sender's log.
         last: EntryId,
@@ -202,9 +184,7 @@ pub enum Message {
     /// InstallSnapshot: for a follower that lacks entries which the leader has compacted (§7). The
     /// snapshot's bytes travel along as an attachment.
     Install {
-        /// The leader's term.
         term: Term,
-        /// The snapshot to install.
         snapshot: Snapshot,
         /// The membership as of the snapshot.
         members: Arc<Membership>,
@@ -229,8 +209,6 @@ pub enum AppendResult {
 }
 
 impl Message {
-    /// The term in the message.
-    #[must_use]
     pub fn term(&self) -> Term {
         match self {
             Self::PreVote { term, .. }
@@ -253,7 +231,6 @@ impl Message {
         }
     }
 
-    /// Whether the message is a reply.
     pub(crate) fn is_reply(&self) -> bool {
         match self {
             Self::PreVoteReply { .. }

@@ -27,14 +27,12 @@ type Leadership = (OutsideRole, Option<NodeId>, Term);
 /// many terms. Without a bound, one corrupt message could exhaust all terms.
 const MAX_TERM_LEAP: u64 = 1 << 40;
 
-/// The timers of a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
     /// The election timeout of a follower or candidate, or a leader's quorum check.
     Election,
     /// A leader's next heartbeat.
     Heartbeat,
-    /// The timeout of a leadership transfer.
     Transfer,
     /// A follower's retry timer for read-index requests, or a leader's for a read round.
     Read,

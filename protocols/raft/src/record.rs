@@ -18,7 +18,6 @@ pub struct HardState {
     pub vote: Option<NodeId>,
 }
 
-/// A durable record.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Record {
     /// The term or the vote changed.

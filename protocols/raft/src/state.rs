@@ -72,7 +72,6 @@ impl<R: Rules> State<R> {
         random.duration(min, max)
     }
 
-    /// The quorum of the current membership.
     pub(crate) fn quorum(&self) -> &Quorum {
         self.replica.members.quorum()
     }

@@ -10,11 +10,8 @@ use crate::{EntryId, Term};
 /// A node at a moment. Displayed as `leader t3 vote n1 log 1..7@3 commit 6 applied 6`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct View {
-    /// The node's role.
     pub role: Role,
-    /// The current leader, if known.
     pub leader: Option<NodeId>,
-    /// The node's term.
     pub term: Term,
     /// The node's vote in that term.
     pub vote: Option<NodeId>,

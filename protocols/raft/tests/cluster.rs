@@ -9,7 +9,6 @@ use synod_stage::Timers;
 
 use crate::driver::{Node, config, lived};
 
-/// A message in flight.
 pub(crate) type Envelope = synod_stage::Envelope<Message>;
 
 /// Raft nodes and the network between them.
@@ -50,7 +49,6 @@ impl Founded for Cluster {
     }
 }
 
-/// Cluster helpers that are specific to Raft.
 pub(crate) trait RaftCluster<R: Rules> {
     /// Nodes in `term` whose logs hold entries of these terms.
     fn with_logs(term: u64, logs: &[&[u64]], config: impl Fn(u64) -> Config<R>) -> Self;

@@ -34,7 +34,6 @@ impl Whole for Node {
     }
 }
 
-/// Node helpers that are specific to Raft.
 pub(crate) trait RaftNode {
     /// The terms of all entries in the log, from index 1 on if nothing is compacted.
     fn terms(&self) -> Vec<u64>;

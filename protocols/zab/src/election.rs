@@ -59,7 +59,6 @@ impl<R: Rules> Zab<R> {
         self.elect(context, Input::Request { token: Token(0), request });
     }
 
-    /// Handles an election message from a peer.
     pub(crate) fn election_message(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -113,7 +112,6 @@ impl<R: Rules> Zab<R> {
         matches!(self.role, Role::Looking(_)) && is_free && !self.abstains()
     }
 
-    /// Handles a timer of the election.
     pub(crate) fn election_timer(&mut self, context: &mut Context<'_, Self>, timer: fle::Timer) {
         self.elect(context, Input::Timer(timer));
     }

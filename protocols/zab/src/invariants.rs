@@ -14,10 +14,8 @@ use synod_log::{ForwardedIndexes, Histories};
 use crate::role::Role;
 use crate::{Message, Record, Rules, Zab};
 
-/// The invariant checker, with the history that it needs.
 #[derive(Clone, Hash, Debug, Default)]
 pub struct Invariants {
-    /// The leader of each epoch.
     leaders: SmallMap<Epoch, NodeId>,
     /// The history of all logs and commits.
     histories: Histories,

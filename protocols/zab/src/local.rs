@@ -57,7 +57,6 @@ impl<R: Rules> Zab<R> {
         self.look(context);
     }
 
-    /// Handles the result of a task.
     pub(crate) fn task_done(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -79,7 +78,6 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Handles a request of the local user.
     pub(crate) fn request(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -118,7 +116,6 @@ impl<R: Rules> Zab<R> {
         }
     }
 
-    /// Cancels a request of the local user.
     pub(crate) fn cancel(&mut self, context: &mut Context<'_, Self>, token: Token) {
         match &mut self.role {
             Role::Looking(_) | Role::Discovery(_) => {}

@@ -60,14 +60,10 @@ pub enum Message {
     },
     /// NEWEPOCH or LEADERINFO: asks a follower to accept an epoch that is later than any that a
     /// quorum had accepted.
-    NewEpoch {
-        /// The leader's epoch.
-        epoch: Epoch,
-    },
+    NewEpoch { epoch: Epoch },
     /// ACKEPOCH: accepts the epoch, with a summary of the follower's history. A follower resends it
     /// when asked again, and when it detects a loss.
     AckEpoch {
-        /// The leader's epoch.
         epoch: Epoch,
         /// Whether the sender durably accepted the epoch from this leader and no other. Only then
         /// does the answer count.
@@ -78,7 +74,6 @@ pub enum Message {
     /// Phase 2, DIFF: the follower's history is a prefix of the leader's. Proposals follow,
     /// starting after `after`.
     Diff {
-        /// The leader's epoch.
         epoch: Epoch,
         /// The last entry that both have, or an earlier one.
         after: EntryId,
@@ -86,7 +81,6 @@ pub enum Message {
     /// TRUNC: the follower's history diverges from the leader's after `to`, and must be truncated
     /// there. Proposals follow.
     Trunc {
-        /// The leader's epoch.
         epoch: Epoch,
         /// The follower's last entry according to its summary. The truncation is ignored if the
         /// history has changed since.
@@ -97,9 +91,7 @@ pub enum Message {
     /// SNAP: for a follower that lacks entries which the leader has compacted. The snapshot's bytes travel
     /// along as an attachment. Answered by an `AckEpoch`.
     Snap {
-        /// The leader's epoch.
         epoch: Epoch,
-        /// The snapshot to install.
         snapshot: Snapshot,
         /// The index just before the first entry of the snapshot's last epoch. Zxid counters start
         /// there.
@@ -110,7 +102,6 @@ pub enum Message {
     /// NEWLEADER: the follower now has the leader's history. It must make that durable, and make
     /// this epoch its current one.
     NewLeader {
-        /// The leader's epoch.
         epoch: Epoch,
         /// The last entry of what the follower has now.
         last: EntryId,
@@ -120,7 +111,6 @@ pub enum Message {
     /// ACK of NEWLEADER: the history and the current epoch are durable. A leader acknowledges its
     /// own disk writes to itself in this form.
     AckNewLeader {
-        /// The leader's epoch.
         epoch: Epoch,
         /// The last entry that NEWLEADER named.
         last: Index,
@@ -128,55 +118,46 @@ pub enum Message {
     /// UPTODATE or COMMITLD: a quorum has the leader's history, so it is committed. The follower
     /// starts serving.
     UpToDate {
-        /// The leader's epoch.
         epoch: Epoch,
         /// The leader's commit index, which may exceed what the follower acknowledged.
         commit: Index,
     },
     /// Phase 3, PROPOSE: entries for a voter. Also carries the entries of a synchronisation.
     Propose {
-        /// The leader's epoch.
         epoch: Epoch,
         /// The entry before them.
         previous: EntryId,
         /// The entries, of this epoch or, in a synchronisation, of an earlier one.
         entries: Batch,
-        /// The leader's commit index.
         commit: Index,
     },
     /// INFORM: entries for an observer, all of them committed.
     Inform {
-        /// The leader's epoch.
         epoch: Epoch,
         /// The entry before them.
         previous: EntryId,
         /// The entries that follow `previous`, in log order.
         entries: Batch,
-        /// The leader's commit index.
         commit: Index,
     },
     /// ACK: the history matches the leader's up to `index`, and is durable. A leader acknowledges
     /// its own disk writes to itself in this form.
     Ack {
-        /// The leader's epoch.
         epoch: Epoch,
         /// The last acknowledged index.
         index: Index,
     },
     /// COMMIT: a quorum has the entries up to `index`.
     Commit {
-        /// The leader's epoch.
         epoch: Epoch,
         /// The last committed index.
         index: Index,
     },
     /// A heartbeat from the leader. Also invites a node without a leader to follow.
     Ping {
-        /// The leader's epoch.
         epoch: Epoch,
         /// Whether a quorum has adopted the sender's history.
         established: bool,
-        /// The leader's commit index.
         commit: Index,
         /// The round of confirmations to answer.
         round: u64,
@@ -184,25 +165,21 @@ pub enum Message {
     /// Answer to `Ping`: the follower is alive, and has accepted no later epoch. A leader that gave
     /// up that epoch and was elected again treats it as a `FollowerInfo`.
     Pong {
-        /// The leader's epoch.
         epoch: Epoch,
         /// The round answered.
         round: u64,
     },
     /// Proposals of a follower's user.
     Request {
-        /// The leader's epoch.
         epoch: Epoch,
         /// The lane: the follower's randomly chosen sequence id.
         lane: u64,
         /// The number of the first proposal.
         first: u64,
-        /// The proposed commands.
         commands: Vec<Bytes>,
     },
     /// Answer to all or part of a `Request`. Sent before the entries.
     Requested {
-        /// The leader's epoch.
         epoch: Epoch,
         /// The lane of the `Request` that this message answers.
         lane: u64,
@@ -214,16 +191,13 @@ pub enum Message {
     /// Requests the index that reads must wait for: ZooKeeper's `sync`. A follower or observer
     /// sends one for all its waiting reads.
     Sync {
-        /// The leader's epoch.
         epoch: Epoch,
         /// The id of the request, echoed in the reply.
         id: ReadId,
     },
-    /// Answer to `Sync`.
     SyncReply {
         /// The epoch of the leader that was asked.
         epoch: Epoch,
-        /// The id of the request.
         id: ReadId,
         /// The read index, or the reason for refusal.
         result: ReadResult,
@@ -231,7 +205,6 @@ pub enum Message {
     /// Transfers leadership to `successor`, which has the leader's whole history. Sent to all
     /// followers. ZAB itself has no such message.
     HandOver {
-        /// The leader's epoch.
         epoch: Epoch,
         /// The node that should lead.
         successor: NodeId,
@@ -239,10 +212,7 @@ pub enum Message {
         last: EntryId,
     },
     /// Announces that the leader has stepped down, so that its followers start an election.
-    Look {
-        /// The leader's epoch.
-        epoch: Epoch,
-    },
+    Look { epoch: Epoch },
 }
 
 /// A summary of a history: its last entry and its epochs.
@@ -257,15 +227,12 @@ pub struct Summary {
 }
 
 impl Summary {
-    /// The last entry of the history.
-    #[must_use]
     pub fn last(&self) -> EntryId {
         self.runs.first().copied().unwrap_or(self.base)
     }
 
     /// The key for comparing histories. The later current epoch is newer. With equal epochs, the
     /// longer history is newer.
-    #[must_use]
     pub fn age(&self) -> (Epoch, EntryId) {
         (self.current, self.last())
     }
@@ -273,7 +240,6 @@ impl Summary {
 
 impl Message {
     /// The leader's epoch, or `None` for `Election` and `FollowerInfo`.
-    #[must_use]
     pub fn epoch(&self) -> Option<Epoch> {
         match self {
             Self::Election(_) | Self::FollowerInfo { .. } => None,

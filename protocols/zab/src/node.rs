@@ -33,10 +33,8 @@ const MAX_EPOCH_LEAP: u64 = 1 << 24;
 /// The last epoch that fits into a zxid.
 const LAST_EPOCH: u64 = u32::MAX as u64;
 
-/// The timers of a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
-    /// A timer of the embedded election.
     Election(fle::Timer),
     /// The timeout of the current role: for an election, a new epoch, the leader or a quorum.
     Limit,
@@ -44,7 +42,6 @@ pub enum Timer {
     Ping,
     /// A follower's timer for resending an unanswered `FollowerInfo`.
     Inform,
-    /// The timeout of a leadership transfer.
     Transfer,
     /// A follower's retry timer for read-index requests, or a leader's for a read round.
     Read,

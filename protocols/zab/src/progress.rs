@@ -15,7 +15,6 @@ const MAX_DOUBLINGS: u32 = 6;
 /// streaming it ignores the second one.
 const SNAP_PATIENCE_HEARTBEATS: u32 = 20;
 
-/// A follower's replication progress.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Progress {
     /// Whether the follower responds, and is still a member.
@@ -25,7 +24,6 @@ pub(crate) struct Progress {
     /// Whether the follower ever acknowledged NEWLEADER, so that this epoch is durably its current
     /// one.
     pub(crate) synced: bool,
-    /// The follower's stage of synchronisation.
     pub(crate) stage: Stage,
     /// The next entry to send.
     pub(crate) next: Index,
@@ -47,7 +45,6 @@ pub(crate) struct Progress {
     pub(crate) window: Window,
 }
 
-/// A follower's stage of synchronisation.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Stage {
     /// No message from the follower since the link opened or the epoch began.

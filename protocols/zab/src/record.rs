@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use synod_consensus::{Batch, Epoch, Index, LogRecord, Membership, Snapshot};
 use synod_engine::{Blob, NodeId};
 
-/// A node's accepted and current epochs.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Epochs {
     /// The newest accepted epoch (`acceptedEpoch`, f.p in the paper). The node accepts nothing from
@@ -22,7 +21,6 @@ pub struct Epochs {
     pub began: Index,
 }
 
-/// A durable record.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Record {
     /// The accepted or the current epoch changed.
@@ -39,7 +37,6 @@ pub enum Record {
 /// The whole durable state, except for the entries in the kept records.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Checkpoint {
-    /// Accepted and current epoch.
     pub epochs: Epochs,
     /// The membership as of the snapshot.
     pub members: Arc<Membership>,

@@ -17,7 +17,6 @@ pub(crate) use follower::Follower;
 pub(crate) use leader::Leader;
 pub(crate) use looking::Looking;
 
-/// A node's current role, with that role's state.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Role {
     Looking(Looking),

@@ -73,7 +73,6 @@ impl<R: Rules> State<R> {
         self.backoff.answered(epoch, epoch);
     }
 
-    /// The quorum of the current membership.
     pub(crate) fn quorum(&self) -> &Quorum {
         self.replica.members.quorum()
     }
@@ -120,14 +119,12 @@ impl<R: Rules> State<R> {
         }
     }
 
-    /// The ZooKeeper zxid of an entry.
     pub(crate) fn zxid(&self, entry: EntryId) -> Zxid {
         let counter = entry.index.0.saturating_sub(self.began(entry).0);
         let half = |whole: u64| u32::try_from(whole).unwrap_or(u32::MAX);
         Zxid::new(half(entry.epoch.0), half(counter))
     }
 
-    /// Summarizes the history for a leader.
     pub(crate) fn summary(&self) -> Summary {
         let mut runs = Vec::new();
         let base = self.log.base();

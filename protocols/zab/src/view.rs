@@ -7,7 +7,6 @@ use synod_engine::NodeId;
 
 use crate::Zxid;
 
-/// The protocol phase of a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Phase {
     /// Looks for a leader (phase 0).
@@ -24,7 +23,6 @@ pub enum Phase {
 /// 6`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct View {
-    /// The node's phase.
     pub phase: Phase,
     /// The node's leader, or the node itself if it leads or was elected.
     pub leader: Option<NodeId>,

@@ -11,7 +11,6 @@ use synod_zab::{Config, Invariants, Message, Phase, Rules, Timer, Zab};
 use crate::driver::{config_with, recover};
 use crate::words::{Past, add, lived};
 
-/// A message in flight.
 pub(crate) type Envelope = synod_stage::Envelope<Message>;
 
 /// ZAB nodes and the network between them.
@@ -29,7 +28,6 @@ impl Founded for Cluster {
     }
 }
 
-/// Cluster helpers that are specific to ZAB.
 pub(crate) trait ZabCluster<R: Rules> {
     /// Starts nodes with the durable states in `pasts`.
     fn with(pasts: &[Past<'_>], config: impl Fn(u64) -> Config<R>) -> Self;

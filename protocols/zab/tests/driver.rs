@@ -37,7 +37,6 @@ impl Whole for Node {
     }
 }
 
-/// Node helpers that are specific to ZAB.
 pub(crate) trait ZabNode<R: Rules> {
     /// Node `id` of `voters`, with the durable state `past` and these rules.
     fn lived_with(id: u64, voters: u64, past: &Past<'_>, rules: R) -> Self;

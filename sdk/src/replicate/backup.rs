@@ -14,7 +14,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_codec::frame;
 use synod_consensus::{Epoch, Index, Membership, RestoreError, StateMachine};
-use synod_engine::{SmallMap, ClusterId};
+use synod_engine::{ClusterId, SmallMap};
 use synod_io::file::{Replacement, create_dir_durably, rename_durably};
 use synod_io::sync::lock;
 use synod_net::Framed;

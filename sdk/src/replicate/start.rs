@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::Contact;
-use synod_engine::{SmallMap, ClusterId};
+use synod_engine::{ClusterId, SmallMap};
 use synod_io::file::create_dir_durably;
 use synod_log::Part;
 use synod_net::{Port, SharedPorts};

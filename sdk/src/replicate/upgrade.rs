@@ -1,9 +1,8 @@
 //! The work of a node on [standby](super::standby): it passes the leadership to a node that can serve or
 //! has the whole state, or else migrates its own state for all.
 
-
 use synod_consensus::{Index, MemberRole, Outcome, Role};
-use synod_engine::{SmallMap, NodeId};
+use synod_engine::{NodeId, SmallMap};
 use synod_io::sync::lock;
 use synod_runtime::Operation;
 

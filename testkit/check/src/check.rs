@@ -16,7 +16,6 @@ pub const DEFAULT_MAX_STEPS: u64 = 5_000_000;
 const FIRST_BUDGET: u64 = 40;
 const BUDGET_GROWTH: u64 = 16;
 
-/// The progress of a check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Progress {
     /// Total number of keys.

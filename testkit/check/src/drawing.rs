@@ -203,7 +203,6 @@ fn put_lines(svg: &mut String, x: usize, top: usize, lines: &[String]) {
     }
 }
 
-/// Appends a line.
 fn put(svg: &mut String, line: fmt::Arguments<'_>) {
     writeln!(svg, "{line}").expect("writing to a string cannot fail");
 }

@@ -158,13 +158,11 @@ pub(crate) fn lines<T: DeserializeOwned>(
     Ok((lines, places))
 }
 
-/// An error in reading or parsing a history.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("line {line} of the history: {why}")]
 pub struct ReadError {
     /// The line number, starting at 1.
     pub line: u64,
-    /// Description of the problem.
     pub why: String,
 }
 

@@ -200,7 +200,6 @@ pub(crate) fn first(line: &str) -> Result<(Form<'_>, &str), ErrorMessage> {
     Ok((Form::of(&value), rest))
 }
 
-/// Describes an EDN parse error.
 fn describe_edn_error(code: &Code) -> String {
     match code {
         Code::UnexpectedEOF => CUT_OFF.into(),
@@ -241,7 +240,6 @@ fn too_deep(text: &str, notation: Notation) -> Option<usize> {
 }
 
 impl<'a> Form<'a> {
-    /// Converts an EDN value.
     pub(crate) fn of(edn: &Edn<'a>) -> Self {
         let all = |parts: &[Edn<'a>]| parts.iter().map(Self::of).collect();
         match edn {
@@ -267,7 +265,6 @@ impl<'a> Form<'a> {
         Self::Plain(if is_whole { (number as i64).to_string() } else { number.to_string() })
     }
 
-    /// Looks up a field of a map by name.
     pub(crate) fn field(&self, name: &str) -> Option<&Self> {
         let Self::Map(fields) = self else { return None };
         fields.iter().find(|(key, _)| key.word() == Some(name)).map(|(_, value)| value)

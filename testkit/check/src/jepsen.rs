@@ -42,7 +42,6 @@ pub(crate) use written::{key, written};
 /// only compare-and-set operations that fail.
 const MIN_ATTEMPTS: usize = 50;
 
-/// A parsed history.
 pub(crate) struct Parsed {
     pub(crate) content: Content,
     /// The position of each operation in the text.
@@ -54,7 +53,6 @@ pub(crate) struct Parsed {
 }
 
 /// Reads a whole history of registers.
-/// Fails with [`ReadError`], with the number of the line.
 pub fn read(from: impl Read) -> Result<Vec<Operation<Input, Output>>, ReadError> {
     let source = Source::read(from)?;
     let notation = Notation::of(source.text()).ok_or_else(ReadError::empty)?;

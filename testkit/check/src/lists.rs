@@ -21,32 +21,24 @@ pub struct Lists {
     indexes: HashMap<(Bytes, Bytes), u64>,
 }
 
-/// A request on one list.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Input {
-    /// Appends an element.
     Append {
-        /// The list's key.
         #[serde(default, with = "text")]
         key: Bytes,
-        /// The element to append.
         #[serde(with = "text")]
         element: Bytes,
     },
-    /// Reads all elements.
     Read {
-        /// The list's key.
         #[serde(default, with = "text")]
         key: Bytes,
     },
 }
 
-/// A response to a list request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Output {
-    /// The element was appended.
     Appended,
     /// The elements, oldest first. Empty if the list does not exist.
     List(#[serde(with = "text::list")] Vec<Bytes>),
@@ -54,7 +46,6 @@ pub enum Output {
 
 impl Lists {
     /// The model for this history.
-    #[must_use]
     pub fn of(history: &[Operation<Input, Output>]) -> Self {
         let mut longest = HashMap::<&Bytes, &[Bytes]>::new();
         for operation in history {
@@ -203,8 +194,6 @@ fn involved(
 }
 
 impl Input {
-    /// The key of the list.
-    #[must_use]
     pub fn key(&self) -> &Bytes {
         match self {
             Self::Append { key, .. } | Self::Read { key } => key,

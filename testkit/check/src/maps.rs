@@ -23,15 +23,12 @@ pub struct Maps {
     spans: Vec<Span>,
 }
 
-/// A request to the store.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(untagged)]
 pub enum Input {
-    /// A request on one key.
     One(registers::Input),
     /// A range read.
     Many {
-        /// The keys to read.
         range: Range,
     },
 }
@@ -51,11 +48,9 @@ pub struct Range {
     pub limit: Option<usize>,
 }
 
-/// A response of the store.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(untagged)]
 pub enum Output {
-    /// The response to a request on one key.
     One(registers::Output),
     /// The result of a range read.
     Many {
@@ -68,10 +63,8 @@ pub enum Output {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Entry {
-    /// The key.
     #[serde(with = "text")]
     pub key: Bytes,
-    /// The key's value.
     #[serde(with = "text")]
     pub value: Bytes,
     /// The revision of the key's last change, if the response includes it.
@@ -104,7 +97,6 @@ pub struct Held {
 
 impl Maps {
     /// The model for this history.
-    #[must_use]
     pub fn of(history: &[Operation<Input, Output>]) -> Self {
         let ranges = history.iter().filter_map(|operation| match &operation.input {
             Input::One(_) => None,

@@ -17,7 +17,6 @@ pub trait Model {
     /// Operations of different keys neither see nor change each other's state.
     type Key: Clone + Ord + Hash + Debug;
 
-    /// Returns the key that an operation accesses.
     fn key(&self, input: &Self::Input) -> Self::Key;
 
     /// The state of a key before all operations.

@@ -30,9 +30,7 @@ use crate::text::{self, Quoted};
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Event {
-    /// The process id.
     pub process: u64,
-    /// The step taken.
     pub does: Step,
 }
 
@@ -42,7 +40,6 @@ pub struct Event {
 pub enum Step {
     /// The process sends a message, which must be unique in the history.
     Send {
-        /// The message sent.
         #[serde(with = "text")]
         message: Bytes,
         /// The recipients. `None` means all processes in the history.
@@ -51,7 +48,6 @@ pub enum Step {
     },
     /// The process delivers a message.
     Deliver {
-        /// The message delivered.
         #[serde(with = "text")]
         message: Bytes,
     },
@@ -78,13 +74,10 @@ pub enum Rule {
     Total,
 }
 
-/// A violation of a rule.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{rule:?} is broken: {detail}")]
 pub struct Broken {
-    /// The violated rule.
     pub rule: Rule,
-    /// Description of the violation.
     pub detail: String,
 }
 

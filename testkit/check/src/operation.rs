@@ -39,12 +39,10 @@ impl<I, O> Operation<I, O> {
         Self { client, invoked: *time.start(), input, returned }
     }
 
-    /// Creates an operation with an unknown outcome.
     pub fn unknown(client: u64, invoked: u64, input: I) -> Self {
         Self { client, invoked, input, returned: None }
     }
 
-    /// The answer, if there was one.
     pub fn output(&self) -> Option<&O> {
         self.returned.as_ref().map(|returned| &returned.output)
     }

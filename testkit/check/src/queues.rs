@@ -15,36 +15,27 @@ use crate::{Model, Operation, text};
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Queues;
 
-/// A request on one queue.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Input {
-    /// Adds a value at the back.
     Enqueue {
-        /// The queue's key.
         #[serde(default, with = "text")]
         key: Bytes,
-        /// The value to add.
         #[serde(with = "text")]
         value: Bytes,
     },
     /// Removes and returns the front value.
     Dequeue {
-        /// The queue's key.
         #[serde(default, with = "text")]
         key: Bytes,
     },
 }
 
-/// A response to a queue request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Output {
-    /// The value was added.
     Enqueued,
-    /// The value that was removed.
     Dequeued(#[serde(with = "text")] Bytes),
-    /// The queue was empty.
     Empty,
 }
 
@@ -200,8 +191,6 @@ impl Lifetimes {
 }
 
 impl Input {
-    /// The key of the queue.
-    #[must_use]
     pub fn key(&self) -> &Bytes {
         match self {
             Self::Enqueue { key, .. } | Self::Dequeue { key } => key,

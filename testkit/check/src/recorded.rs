@@ -26,7 +26,6 @@ use crate::{
 
 pub use crate::recording::{Judgement, Recording, Written};
 
-/// The file format of a history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Format {
     /// [Lines of JSON](crate::file).
@@ -46,7 +45,6 @@ pub enum Kind {
     Append,
     /// A key-value store: put, append, get, delete, compare-and-swap, and ranges.
     Kv,
-    /// Operations on queues.
     Queue,
     /// Messages sent to a group.
     Multicast,
@@ -69,21 +67,16 @@ pub enum Consistency {
 
 /// A history of any model.
 pub enum History {
-    /// Operations on independent registers.
     Registers(Vec<Operation<registers::Input, registers::Output>>),
     /// Operations on registers, with range reads.
     Maps(Vec<Operation<maps::Input, maps::Output>>),
-    /// Operations on lists.
     Lists(Vec<Operation<lists::Input, lists::Output>>),
-    /// Operations on queues.
     Queues(Vec<Operation<queues::Input, queues::Output>>),
     /// The sends and deliveries of a group of processes.
     Multicast(Vec<multicast::Event>),
 }
 
-/// The result of checking a history.
 pub struct Report {
-    /// The checker's conclusion about the history.
     pub verdict: Verdict,
     /// An explanation of the violation, if any.
     pub story: Option<String>,
@@ -91,10 +84,8 @@ pub struct Report {
     pub svg: Option<String>,
 }
 
-/// The size of a history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Size {
-    /// Number of operations.
     pub operations: usize,
     /// Number of distinct clients.
     pub clients: usize,
@@ -156,7 +147,6 @@ impl History {
     }
 
     /// Counts the operations, clients and keys.
-    #[must_use]
     pub fn size(&self) -> Size {
         match self {
             Self::Registers(history) => size(&Registers, history),
@@ -171,7 +161,6 @@ impl History {
     }
 
     /// The default consistency level for this kind of history.
-    #[must_use]
     pub fn usual(&self) -> Consistency {
         match self {
             Self::Registers(_) | Self::Maps(_) | Self::Lists(_) | Self::Queues(_) => {
@@ -181,8 +170,6 @@ impl History {
         }
     }
 
-    /// Checks the history, with at most `max_steps` steps per search.
-    #[must_use]
     pub fn judge(&self, consistency: Consistency, max_steps: u64) -> Report {
         self.find(consistency, max_steps, &mut |_| (), &|_| None).0
     }

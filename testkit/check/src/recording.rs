@@ -49,9 +49,7 @@ impl Place {
     }
 }
 
-/// The result of checking a recording.
 pub struct Judgement {
-    /// The checker's conclusion about the recording.
     pub verdict: Verdict,
     /// The key with the violation, as spelled in the file. `None` if the history has no keys.
     pub key: Option<String>,
@@ -68,7 +66,6 @@ pub struct Judgement {
 pub struct Written {
     /// The operation's line number, or the line numbers of its invocation and completion.
     pub lines: Vec<u64>,
-    /// The process that invoked the operation.
     pub process: String,
     /// The request and its response.
     pub operation: String,
@@ -76,7 +73,6 @@ pub struct Written {
 
 impl Recording {
     /// Reads a history in any supported notation. `format` and `kind` are detected if not given.
-    /// Fails with [`ReadError`], with the line number.
     pub fn read(
         from: impl Read,
         format: Option<Format>,
@@ -87,7 +83,6 @@ impl Recording {
 
     /// Like `read`, but selects the model by name: `model`, or else the name in the header. Either
     /// may name one of `others`.
-    /// Fails with [`ReadError`], with the line number.
     pub fn read_among(
         from: impl Read,
         format: Option<Format>,

@@ -22,55 +22,42 @@ use crate::{Model, Operation, text};
 mod lenient;
 mod versions;
 
-/// The register model.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Registers;
 
-/// A request on one key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Input {
-    /// Reads the value.
     #[serde(alias = "read")]
     Get {
-        /// The key to read.
         #[serde(default, with = "text")]
         key: Bytes,
     },
-    /// Sets the value.
     #[serde(alias = "write")]
     Put {
-        /// The key to set.
         #[serde(default, with = "text")]
         key: Bytes,
-        /// The new value.
         #[serde(with = "text")]
         value: Bytes,
     },
     /// Appends to the value. An absent key counts as empty.
     Append {
-        /// The key to append to.
         #[serde(with = "text")]
         key: Bytes,
-        /// The bytes to append.
         #[serde(with = "text")]
         value: Bytes,
     },
-    /// Deletes the key.
     Delete {
-        /// The key to delete.
         #[serde(with = "text")]
         key: Bytes,
     },
     /// Sets the value if the current value equals `expect`.
     Cas {
-        /// The key to compare and set.
         #[serde(default, with = "text")]
         key: Bytes,
         /// The expected value. `None` means that the key must be absent.
         #[serde(with = "text::option")]
         expect: Option<Bytes>,
-        /// The new value.
         #[serde(with = "text")]
         value: Bytes,
     },
@@ -80,7 +67,6 @@ pub enum Input {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Output {
-    /// The result of a get.
     Value {
         /// The value; `None`: no such key.
         #[serde(with = "text::option")]
@@ -207,7 +193,6 @@ impl Model for Registers {
 }
 
 impl Register {
-    /// Whether there is such a key.
     pub(crate) fn exists(&self) -> bool {
         self.value.is_some()
     }
@@ -249,8 +234,6 @@ impl Register {
 }
 
 impl Input {
-    /// The key that the request accesses.
-    #[must_use]
     pub fn key(&self) -> &Bytes {
         match self {
             Self::Get { key }

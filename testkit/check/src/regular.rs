@@ -17,18 +17,14 @@ use synod_error::{ErrorMessage, bail, message};
 
 use crate::{Model, Operation};
 
-/// A request on one key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Input {
-    /// The key to read or write.
     pub key: u64,
-    /// The read or write to perform.
     pub act: Act,
     /// Whether the request's quorum overlaps those of all other requests with this flag.
     pub overlaps: bool,
 }
 
-/// The kind of request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Act {

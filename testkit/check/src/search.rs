@@ -27,7 +27,6 @@ use crate::timeline::{Span, Timeline};
 use crate::versions::{Seen, Version, Versions};
 use crate::{Model, Operation};
 
-/// The result of a search.
 pub(crate) enum Outcome {
     /// A valid order exists.
     Explained,
@@ -123,7 +122,6 @@ impl<'a, M: Model> Search<'a, M> {
         Self { readers: Readers::default(), ..self }
     }
 
-    /// Searches, in at most `max_steps` steps of the model.
     pub(crate) fn run(mut self, max_steps: u64) -> Outcome {
         while !self.timeline.is_explained() {
             if self.steps >= max_steps {
@@ -357,7 +355,6 @@ impl Hasher for Mixed {
     }
 }
 
-/// The project's hash as a hasher of states.
 #[derive(Default)]
 struct StateHasher(synod_codec::Hash);
 

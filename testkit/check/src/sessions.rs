@@ -21,7 +21,6 @@ use crate::relations::{Relations, cycle};
 use crate::versions::{Change, Version};
 use crate::{Model, Operation, Verdict};
 
-/// A session guarantee.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Guarantee {
     /// A read finds what the client wrote before, or something newer.
@@ -35,7 +34,6 @@ pub enum Guarantee {
 }
 
 impl Guarantee {
-    /// All four.
     pub const ALL: [Self; 4] = [
         Self::ReadYourWrites,
         Self::MonotonicReads,

@@ -12,7 +12,6 @@ use crate::file::ReadError;
 /// Longest text of a history in bytes, unpacked. Reading it takes four to five times as much memory.
 pub const MAX_TEXT_BYTES: u64 = 1 << 30;
 
-/// The text of a history.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Source {
     text: String,

@@ -45,7 +45,6 @@ impl fmt::Display for Listed<'_> {
     }
 }
 
-/// The name of a key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(pub Bytes);
 
@@ -63,7 +62,6 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
     bytes(Text::deserialize(deserializer)?)
 }
 
-/// Serde helpers for optional bytes.
 pub(crate) mod option {
     use super::{Bytes, Deserialize, Deserializer, Serialize, Serializer, Text, bytes, text};
 
@@ -81,7 +79,6 @@ pub(crate) mod option {
     }
 }
 
-/// Serde helpers for a list of byte strings.
 pub(crate) mod list {
     use super::{Bytes, Deserialize, Deserializer, Serializer, Text, bytes, text};
 

@@ -22,7 +22,6 @@ use crate::text::{Listed, Quoted};
 use crate::unknown::{self, Order};
 use crate::{Counterexample, Model, Operation, Progress, Verdict, check_with};
 
-/// The transaction model.
 pub(crate) struct Transactions;
 
 /// The steps of one transaction.
@@ -32,11 +31,18 @@ pub(crate) struct Input(pub(crate) Vec<Step>);
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Step {
     /// Adds to the end of a list.
-    Append { key: Bytes, value: Bytes },
+    Append {
+        key: Bytes,
+        value: Bytes,
+    },
     /// Replaces the key's contents.
-    Write { key: Bytes, value: Bytes },
-    /// Reads the key's contents.
-    Read { key: Bytes },
+    Write {
+        key: Bytes,
+        value: Bytes,
+    },
+    Read {
+        key: Bytes,
+    },
 }
 
 /// The result of each read. A register yields at most one value.

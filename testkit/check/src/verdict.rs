@@ -4,7 +4,6 @@ use std::fmt;
 
 use crate::Operation;
 
-/// The result of checking a history.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Verdict {
     /// The history satisfies the checked guarantee.
@@ -15,7 +14,6 @@ pub enum Verdict {
     Unknown {
         /// The part of the history that is undecided. Other parts may be undecided too.
         about: String,
-        /// The reason why the check was inconclusive.
         why: String,
     },
 }
@@ -25,11 +23,9 @@ pub enum Verdict {
 pub struct Counterexample {
     /// The part of the history that contains the violation, such as a key.
     pub about: String,
-    /// The evidence for the violation.
     pub evidence: Evidence,
 }
 
-/// The evidence for a violation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Evidence {
     /// No order explains the operations.

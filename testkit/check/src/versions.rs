@@ -21,9 +21,7 @@ pub enum Version {
 pub struct Seen {
     /// The index of the operation's key.
     pub key: usize,
-    /// The version that the operation read.
     pub reads: Option<Version>,
-    /// Whether the operation wrote a version.
     pub writes: bool,
     /// The version directly before the written one, if known.
     pub after: Option<Version>,

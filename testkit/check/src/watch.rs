@@ -16,17 +16,14 @@ use bytes::Bytes;
 pub struct Event {
     /// The revision of the change. All changes of one transaction have the same revision.
     pub revision: u64,
-    /// The key that changed.
     pub key: Bytes,
     /// The new value. `None` means that the key was deleted.
     pub value: Option<Bytes>,
     /// The previous value, if there was one and it was requested.
     pub prev: Option<Bytes>,
-    /// Whether the change created the key.
     pub is_create: bool,
 }
 
-/// A batch of events that a watcher received.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Batch {
     /// The watch is complete up to and including this revision.
@@ -72,13 +69,10 @@ pub enum Rule {
     IsCreate,
 }
 
-/// A violation of a rule.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{rule:?} is broken by {detail}")]
 pub struct Broken {
-    /// The violated rule.
     pub rule: Rule,
-    /// Description of the violation.
     pub detail: String,
 }
 
@@ -171,7 +165,6 @@ fn compare(event: &Event, expected: &Event, prev: bool) -> Result<(), Broken> {
 pub struct Write {
     /// The revision in the acknowledgement.
     pub revision: u64,
-    /// The key that was written.
     pub key: Bytes,
     /// The written value, or `None` for a delete.
     pub value: Option<Bytes>,

@@ -37,7 +37,6 @@ impl Extremes {
         }
     }
 
-    /// A number below `bound`.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.random.below(bound)
     }
@@ -52,7 +51,6 @@ impl Extremes {
         self.one_in(self.rarity)
     }
 
-    /// One of `items`.
     pub fn pick<T: Clone>(&mut self, items: &[T]) -> T {
         items[self.below(items.len() as u64) as usize].clone()
     }

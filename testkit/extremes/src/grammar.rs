@@ -18,7 +18,6 @@ pub struct Grammar {
 }
 
 impl Grammar {
-    /// Reads a grammar.
     pub fn new(text: &'static str) -> Self {
         let mut grammar = Self { rules: BTreeMap::new(), templates: Vec::new() };
         for line in text.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {

@@ -13,12 +13,9 @@ use crate::sim::{
     Budget, Found, InjectedBug, Runs, Shrunk, Subject, WRITE_ACKNOWLEDGED, shrink_while,
 };
 
-/// A table.
 #[derive(Clone, Debug)]
 pub struct Rows {
-    /// The column headings.
     pub headings: &'static [&'static str],
-    /// The cells of each row.
     pub rows: Vec<Vec<String>>,
 }
 
@@ -47,7 +44,6 @@ pub fn points(report: &Report) -> Rows {
     Rows { headings: &["point", "times"], rows: rows.collect() }
 }
 
-/// A run's report as JSON.
 pub fn as_json(report: &Report) -> Value {
     json!({
         "seed": report.seed,
@@ -68,7 +64,6 @@ pub fn spread(of: Spread) -> Value {
 }
 
 /// Writes the decisions of a run, and makes the directory for them.
-/// Errors: an I/O error if the file cannot be written.
 pub fn write(file: &Path, decisions: &Decisions) -> io::Result<()> {
     let dir = file.parent().unwrap_or(Path::new("."));
     std::fs::create_dir_all(dir)?;
@@ -88,7 +83,6 @@ pub struct Small {
 impl Small {
     /// Shrinks the failure of `log` and writes it to `file`. Stops after `time` or when `goes_on`
     /// returns `false`. Returns `None` if the replay does not reproduce the failure.
-    /// Fails if `file` cannot be written.
     pub fn of(
         log: &Decisions,
         subjects: &[Subject],
@@ -110,14 +104,12 @@ impl Small {
         program.typed(&format!("synod sim run --trace --replay {}", self.file.display()))
     }
 
-    /// The shrunk failure as JSON.
     pub fn as_json(&self, program: Program) -> Value {
         let Self { file, draws, of, events, tried } = self;
         json!({ "shrunk": { "file": file, "draws": draws, "of": of, "events": events, "runs": tried,
                             "command": self.command(program) } })
     }
 
-    /// The shrunk failure as text.
     pub fn as_text(&self, program: Program) -> String {
         let Self { draws, of, events, tried, .. } = self;
         let command = self.command(program);
@@ -130,13 +122,10 @@ impl Small {
 /// A batch of runs and its results.
 #[derive(Clone, Copy, Debug)]
 pub struct Batch<'a> {
-    /// The settings of the runs.
     pub runs: &'a Runs,
-    /// The results.
     pub summary: &'a Summary,
     /// Smaller runs of the first failures.
     pub small: &'a [Option<Small>],
-    /// Running time, in seconds.
     pub seconds: f64,
 }
 
@@ -225,7 +214,6 @@ impl Batch<'_> {
         }
     }
 
-    /// The results as JSON.
     pub fn as_json(&self, program: Program) -> Value {
         let summary = self.summary;
         let mixes = summary.mixes.iter().map(|(mix, tally)| {

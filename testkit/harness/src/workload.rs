@@ -24,7 +24,6 @@ pub mod http;
 pub mod objects;
 pub mod registers;
 
-/// The outcome of a call.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome<A> {
     /// The call took effect, with this response.
@@ -78,9 +77,7 @@ pub trait Workload: Send + Sync + 'static {
     }
 }
 
-/// The request type of a workload's model.
 pub type Input<W> = <<W as CheckedWorkload>::Model as Model>::Input;
-/// The response type of a workload's model.
 pub type Output<W> = <<W as CheckedWorkload>::Model as Model>::Output;
 /// All calls of all clients, as they were made.
 pub type Calls<W> = Vec<Operation<<W as Workload>::Call, <W as Workload>::Answer>>;
@@ -107,7 +104,6 @@ pub trait CheckedWorkload: Workload {
     fn history(&self, calls: Calls<Self>) -> History<Self>;
 
     /// Runs additional checks on a history that satisfies the model.
-    /// Errors: a description of the violation.
     fn examine(&self, history: &History<Self>) -> Result<(), String> {
         let _ = history;
         Ok(())
@@ -135,7 +131,6 @@ pub trait Live: Workload {
         client: u64,
     ) -> impl Future<Output = Result<Self::Connection, String>> + Send;
 
-    /// Makes a call.
     fn call(
         &self,
         connection: &Self::Connection,

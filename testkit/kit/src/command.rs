@@ -68,7 +68,6 @@ pub fn injected(of: Subject, name: &str) -> Result<Injected> {
     })
 }
 
-/// Formats `rows` as a table.
 pub fn rows(rows: &Rows) -> Table {
     let mut table = table(rows.headings);
     table.add_rows(&rows.rows);

@@ -41,7 +41,6 @@ pub struct Kit {
 }
 
 impl Kit {
-    /// A kit without entries.
     pub const EMPTY: Self = Self {
         simulations: &[],
         sim_commands: &[],

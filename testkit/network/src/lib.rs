@@ -54,12 +54,10 @@ pub enum LinkState {
     Breaks,
 }
 
-/// The latency and bandwidth of a slow link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LinkSpeed {
     /// Delay before each chunk is forwarded.
     pub delay: Duration,
-    /// Bandwidth, in bytes per second.
     pub bytes_per_second: u64,
 }
 
@@ -116,7 +114,6 @@ impl Network {
 
     /// Like [`start`](Self::start), but closes the connections that `admits` refuses. A node takes
     /// each forwarded caller for the user of this process.
-    /// Errors: as [`start`](Self::start).
     pub fn start_admitting(admits: fn(&TcpStream) -> bool) -> io::Result<Self> {
         let (states, speeds) =
             (watch::channel(BTreeMap::new()).0, watch::channel(BTreeMap::new()).0);

@@ -29,7 +29,6 @@ pub struct Played {
 }
 
 /// [`compare`], or [`rewrite`] with `SYNOD_REWRITE=1` in the environment.
-/// Fails with [`ScriptError`], with file and line.
 pub fn check<L: Scripted<Rules: Default>>(path: impl AsRef<Path>) -> Result<(), ScriptError> {
     if std::env::var("SYNOD_REWRITE").is_ok_and(|value| value == "1") {
         rewrite::<L>(path, L::Rules::default())
@@ -39,7 +38,6 @@ pub fn check<L: Scripted<Rules: Default>>(path: impl AsRef<Path>) -> Result<(), 
 }
 
 /// Runs a script and compares its output with the output in the file.
-/// Fails with [`ScriptError`], with file and line.
 pub fn compare<L: Scripted>(path: impl AsRef<Path>, rules: L::Rules) -> Result<(), ScriptError> {
     let path = path.as_ref();
     let text = read(path)?;
@@ -95,7 +93,6 @@ pub fn play_on<L: Scripted>(
 }
 
 /// Returns the name in the script's `engine` command, if it starts with one.
-/// Fails with [`ScriptError::File`].
 pub fn engine(path: impl AsRef<Path>) -> Result<Option<String>, ScriptError> {
     let text = read(path.as_ref())?;
     let first = text.lines().find(|line| !line.trim().is_empty() && !line.starts_with('#'));

@@ -8,7 +8,6 @@ use synod_error::{ErrorMessage, bail, message};
 use synod_lab::log::{LogAction, MAX_NODES};
 use synod_lab::{Control, Move, node, number};
 
-/// A line of a script.
 pub(crate) struct Line {
     /// Whether to show only events for local users.
     pub(crate) quiet: bool,
@@ -25,7 +24,6 @@ pub(crate) enum Command {
 }
 
 /// Checks the syntax of a command, regardless of context.
-/// Errors: a description of the syntax error.
 pub fn understand(line: &str) -> Result<(), String> {
     line.parse::<Line>().map(drop).map_err(String::from)
 }

@@ -9,30 +9,21 @@ use synod_engine::Violation;
 pub enum ScriptError {
     /// The file cannot be read or written.
     #[error("{path}: {source}")]
-    File {
-        /// The script file.
-        path: PathBuf,
-        /// The I/O error.
-        source: std::io::Error,
-    },
+    File { path: PathBuf, source: std::io::Error },
     /// A line is not a command, or the command is invalid at this point.
     #[error("{path}:{line}: {what}")]
     Command {
-        /// The script file.
         path: PathBuf,
         /// The line number, starting at 1.
         line: usize,
-        /// Description of the problem.
         what: String,
     },
     /// An expectation or an invariant does not hold.
     #[error("{path}:{line}: {what}")]
     Broken {
-        /// The script file.
         path: PathBuf,
         /// The line number, starting at 1.
         line: usize,
-        /// Description of the violation.
         what: String,
     },
     /// The output differs from the output in the file.
@@ -40,7 +31,6 @@ pub enum ScriptError {
         "{path}:{line}: another outcome than written there; SYNOD_REWRITE=1 in a test, or --rewrite, writes this one:\n{diff}"
     )]
     Differs {
-        /// The script file.
         path: PathBuf,
         /// The first line that differs, counted from 1.
         line: usize,

@@ -5,7 +5,6 @@ use synod_engine::Violation;
 use synod_lab::log::command_text;
 use synod_sim::Entry;
 
-/// A line of output.
 pub(crate) struct OutputLine {
     pub(crate) text: String,
     /// Whether the line is an event for a local user.

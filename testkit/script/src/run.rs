@@ -12,7 +12,6 @@ use crate::command::{Command, Line};
 use crate::error::Failure;
 use crate::output::{OutputLine, describe};
 
-/// The state of a running script.
 pub(crate) struct Run<L: Scripted> {
     rules: L::Rules,
     transport: Transport,

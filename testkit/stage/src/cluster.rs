@@ -12,11 +12,8 @@ use crate::{Happened, Node};
 /// A message in flight.
 #[derive(Clone, Debug)]
 pub struct Envelope<M> {
-    /// The sender's id.
     pub from: u64,
-    /// The recipient's id.
     pub to: u64,
-    /// The message in flight.
     pub message: M,
 }
 

@@ -18,7 +18,6 @@ pub struct ReadScenarios<E: ReplicatedLog> {
     pub leader: u64,
     /// The timer that resends a read-index request.
     pub read_timer: E::Timer,
-    /// The timer that starts an election.
     pub election_timer: E::Timer,
     /// Returns the id of a message that is a read-index request.
     pub read_id: fn(&E::Message) -> Option<ReadId>,

@@ -47,7 +47,6 @@ pub enum Happened<E: ReplicatedLog> {
 #[derive(Clone)]
 #[allow(missing_debug_implementations, reason = "an engine is printed through its view")]
 pub struct Node<E: ReplicatedLog> {
-    /// The engine's current state.
     pub engine: E,
     /// Whether records become durable by themselves.
     pub disk: Disk,
@@ -55,17 +54,14 @@ pub struct Node<E: ReplicatedLog> {
     pub old_log: OldLog,
     /// Selects routine messages, which [`sent_to`](Self::sent_to) omits.
     pub is_background: fn(&E::Message) -> bool,
-    /// Whether the node is running.
     pub is_up: bool,
     /// The node's clock.
     pub now: Instant,
-    /// The deadline of each timer.
     pub timers: BTreeMap<E::Timer, Instant>,
     /// Sent messages that the test has not taken yet.
     pub sent: Vec<(NodeId, E::Message)>,
     /// Emitted events that the test has not taken yet.
     pub events: Vec<Event>,
-    /// The pending tasks.
     pub tasks: Vec<(TaskId, Task)>,
     /// All records written, durable or not.
     pub records: Vec<E::Record>,
@@ -159,7 +155,6 @@ impl<E: ReplicatedLog> Node<E> {
         &self.records[..self.durable]
     }
 
-    /// Reseeds the node's random number generator.
     pub fn reseed(&mut self, seed: u64) {
         self.random = Random::new(seed << 8 | self.id().0);
     }
@@ -168,7 +163,6 @@ impl<E: ReplicatedLog> Node<E> {
         self.id
     }
 
-    /// The engine's view.
     pub fn view(&self) -> E::View {
         self.engine.view()
     }

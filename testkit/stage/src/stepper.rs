@@ -10,9 +10,7 @@ use synod_engine::{
 /// An engine with its clock and its random number generator.
 #[allow(missing_debug_implementations, reason = "an engine is printed through its view")]
 pub struct Stepper<E: Engine> {
-    /// The engine's current state.
     pub engine: E,
-    /// The configuration that the engine was created with.
     pub config: E::Config,
     /// The time of the next step.
     pub now: Instant,
@@ -30,7 +28,6 @@ impl<E: Engine> Stepper<E> {
         Self { engine, config, now: Instant::START, random: Random::new(1), must_hold: false }
     }
 
-    /// Sets the seed of the random number generator.
     pub fn with_seed(self, seed: u64) -> Self {
         Self { random: Random::new(seed), ..self }
     }
@@ -54,7 +51,6 @@ impl<E: Engine> Stepper<E> {
         Outputs(effects)
     }
 
-    /// Receives a message from a peer.
     pub fn receive(&mut self, from: u64, message: E::Message) -> Outputs<E> {
         self.step(Input::Message { from: NodeId(from), message })
     }
@@ -74,7 +70,6 @@ impl<E: Engine> Stepper<E> {
         self.step(Input::Link { peer: NodeId(peer), state: LinkState::Opened })
     }
 
-    /// The engine's view.
     pub fn view(&self) -> E::View {
         self.engine.view()
     }
@@ -121,7 +116,6 @@ impl<E: Engine> Outputs<E> {
         message.clone()
     }
 
-    /// The emitted events.
     pub fn events(&self) -> Vec<E::Event> {
         let events = self.0.iter().filter_map(|effect| match effect {
             Effect::Emit { event, .. } => Some(event.clone()),
@@ -135,7 +129,6 @@ impl<E: Engine> Outputs<E> {
         !self.0.iter().any(is_visible)
     }
 
-    /// The persisted records.
     pub fn persisted(&self) -> Vec<&E::Record> {
         let records = self.0.iter().filter_map(|effect| match effect {
             Effect::Persist(record) => Some(record),
@@ -160,7 +153,6 @@ impl<E: Engine> Outputs<E> {
         })
     }
 
-    /// Whether this timer was cancelled.
     pub fn cancelled(&self, wanted: E::Timer) -> bool {
         self.0.iter().any(|effect| matches!(effect, Effect::CancelTimer(timer) if *timer == wanted))
     }

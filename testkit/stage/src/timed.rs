@@ -86,7 +86,6 @@ impl<E: Engine> TimedCluster<E> {
         &mut self.processes[id as usize - 1]
     }
 
-    /// The ids of all nodes.
     pub fn ids(&self) -> RangeInclusive<u64> {
         1..=self.processes.len() as u64
     }
@@ -96,7 +95,6 @@ impl<E: Engine> TimedCluster<E> {
         self.sent.iter().filter(|message| is_wanted(message)).count()
     }
 
-    /// The engine of a node.
     pub fn engine(&self, id: u64) -> &E {
         &self.processes[id as usize - 1].stepper.engine
     }
@@ -106,7 +104,6 @@ impl<E: Engine> TimedCluster<E> {
         std::mem::take(&mut self.process(id).events)
     }
 
-    /// Starts a node.
     pub fn start(&mut self, id: u64) {
         self.process(id).is_up = true;
         self.input(id, [Input::Start]);

@@ -10,7 +10,6 @@ use crate::entry::Entry;
 use crate::moment::Moment;
 use crate::topic::Topic;
 
-/// Number of spaces between columns.
 const GAP: usize = 2;
 /// Minimum column width, even on a narrow terminal.
 const MIN_COLUMN: usize = 16;

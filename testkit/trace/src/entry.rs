@@ -13,7 +13,6 @@ pub struct Entry {
     pub at: Option<Moment>,
     /// The node that logged the entry or is its subject, if any.
     pub node: Option<String>,
-    /// The severity.
     pub level: Level,
     pub topic: Topic,
     /// The message. Engine effects are indented.

@@ -49,7 +49,6 @@ impl Topic {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 
-    /// The topic's terminal style.
     pub(crate) fn style(self) -> Style {
         match self {
             Self::Votes => AnsiColor::Magenta.on_default(),

@@ -22,9 +22,7 @@ pub struct Filter {
     pub not: Vec<Topic>,
     /// Nodes to include, such as `n1`. Empty means all.
     pub nodes: Vec<String>,
-    /// Start of the time range.
     pub since: Option<Mark>,
-    /// End of the time range.
     pub until: Option<Mark>,
     /// Selects only this much time at the end of the trace. Overrides `since`.
     pub last: Option<Duration>,
@@ -90,7 +88,6 @@ impl Trace {
     }
 
     /// Returns the nodes known so far to appear in the trace.
-    /// Fails if a file can no longer be read.
     pub fn nodes(&mut self) -> Result<Vec<String>, Unreadable> {
         let mut nodes = self.writers.clone();
         if !self.filter.follow {
@@ -105,7 +102,6 @@ impl Trace {
     }
 
     /// The next entry that passes the filter, if one is available.
-    /// Fails if a file cannot be read any more.
     #[allow(clippy::should_implement_trait, reason = "there may be more after the last")]
     pub fn next(&mut self) -> Result<Option<Entry>, Unreadable> {
         while !self.is_over

@@ -15,7 +15,6 @@ use synod_sim::{Mix, Plan, Run, Sim, Transport, encoded_bytes};
 
 use crate::Trial;
 
-/// The anti-entropy trial.
 pub const TRIAL: Trial = Trial {
     name: "anti-entropy",
     about: "A table kept equal by direct mail, anti-entropy and death certificates",

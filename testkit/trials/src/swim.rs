@@ -11,7 +11,6 @@ use synod_sim::{Mix, Plan, Run, Sim, Transport, encoded_bytes};
 
 use crate::Trial;
 
-/// The SWIM trial.
 pub const TRIAL: Trial = Trial {
     name: "swim",
     about: "Membership and failure detection: SWIM with Lifeguard",

@@ -47,7 +47,6 @@ impl Trial {
         TRIALS.into_iter()
     }
 
-    /// The trial of this name.
     pub fn named(name: &str) -> Option<Self> {
         Self::all().find(|trial| trial.name == name)
     }

@@ -142,7 +142,6 @@ fn chosen_proposal(events: &[Event]) -> Option<(Value, Vec<u64>)> {
     chosen.max_by_key(|(proposal, _)| proposal["ballot"]["round"].as_u64())
 }
 
-/// Describes how a proposer arrived at its proposal.
 fn narrate_phases(demo: &Demo, events: &[Event], proposal: &Value) {
     let ballot = &proposal["ballot"];
     let promises = events.iter().filter(|event| is(event, "heard", "promise"));

@@ -17,7 +17,6 @@ pub(super) const STORY: Story = Story {
     child: None,
 };
 
-/// The node with the highest id.
 const HIGHEST: u64 = 3;
 
 fn play(demo: &Demo) -> Result<()> {

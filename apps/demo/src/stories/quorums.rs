@@ -121,7 +121,6 @@ fn keys_with_same_owners(demo: &Demo) -> Result<([String; 2], [u64; 3])> {
     unreachable!("five keys cannot have five sets of owners")
 }
 
-/// Whether a node holds a hint.
 fn has_hints(demo: &Demo, cluster: &Cluster<'_>, node: u64) -> Result<bool> {
     demo.wait_for("a node to count its hints", || {
         let own = node_as_seen_by(demo, cluster, node, node)?;

@@ -61,7 +61,6 @@ impl DepartureReport {
         self.services.iter().filter_map(|(name, answer)| Some((name.as_str(), answer.as_ref()?)))
     }
 
-    /// The services that gave no answer.
     pub(super) fn unanswered(&self) -> Vec<&str> {
         let unanswered = self.services.iter().filter(|(_, answer)| answer.is_none());
         unanswered.map(|(name, _)| name.as_str()).collect()

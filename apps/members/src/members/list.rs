@@ -8,7 +8,6 @@ use synod_cli::target::Target;
 use synod_client::{NodeReport, Nodes};
 use synod_consensus::{Member, MemberRole};
 
-/// One member's row in the table.
 struct Row<'a> {
     member: &'a Member,
     role: &'static str,

@@ -17,7 +17,6 @@ impl Progress {
         Self { bar: None, is_quiet }
     }
 
-    /// Shows that `node` is `behind` entries behind.
     pub(super) fn show(&mut self, node: NodeId, behind: u64) {
         if self.is_quiet {
             return;

@@ -92,7 +92,6 @@ impl LocalNodes {
         Some(format!("{} is damaged: {why}", file.display()))
     }
 
-    /// All damage that was found.
     pub(super) fn damage(&self) -> impl Iterator<Item = String> {
         self.nodes.keys().filter_map(|node| self.damage_of(*node))
     }

@@ -19,7 +19,6 @@ const MAX_INDEX_BYTES: u64 = 64 << 20;
 /// The hash and the offset of each part in a pack.
 pub(super) type Index = Vec<(u64, u32)>;
 
-/// The packs of a folder.
 pub(super) struct Packs {
     pub(super) dir: PathBuf,
     /// The pack that was read last.

@@ -24,7 +24,6 @@ pub(crate) struct Progress {
     contents: Contents,
     /// The newest pack in the first reading that had a backup.
     first_seen_pack: Option<u64>,
-    /// The reason why the last attempt has failed.
     pub(super) failure: Option<String>,
 }
 

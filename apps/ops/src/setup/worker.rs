@@ -56,7 +56,6 @@ struct Worker {
     address: String,
     /// The local address of a storage node, if it differs.
     listen: Option<IpAddr>,
-    /// The disks of a storage node.
     disks: Vec<PathBuf>,
     /// Further arguments of `synod fs serve` or `synod tasks agent`.
     #[serde(default)]

@@ -23,7 +23,6 @@ use crate::cli::{Cli, Command};
 /// The commands of the services in this build.
 pub(crate) static DECLARED: &[&Commands] = synod_host::commands!();
 
-/// Runs the command.
 pub(crate) fn run(cli: Cli) -> Result<Exit> {
     match cli.command {
         Command::Up(args) => block_on(up::run(args, cli.global.log_format)),

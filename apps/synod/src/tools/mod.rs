@@ -98,7 +98,6 @@ impl Extended for Sim {
     }
 }
 
-/// Runs the command.
 pub(crate) fn run(tool: Tool) -> Result<Exit> {
     match tool {
         Tool::Bench { what } => match what {

@@ -30,7 +30,6 @@ use tokio::sync::watch;
 use crate::VERSION;
 use subjects::ServiceFlags;
 
-/// Interval between redraws of the progress line.
 const DRAW_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A rate at which clients make practically no pause between calls.

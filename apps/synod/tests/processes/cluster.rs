@@ -38,7 +38,6 @@ pub(crate) fn steady(engine: EngineName) -> &'static str {
 pub(crate) const STEADY: &str =
     "[log]\nelection_timeout_min_ms = 3000\nelection_timeout_max_ms = 4500";
 
-/// Nodes of one cluster.
 pub(crate) struct Cluster {
     /// The cluster id that is written into new files.
     pub(crate) id: u64,
@@ -56,7 +55,6 @@ impl Cluster {
         Self::make_on(EngineName::Raft, nodes, settings)
     }
 
-    /// Like `make`, on this engine.
     pub(crate) fn make_on(engine: EngineName, nodes: usize, settings: &str) -> Self {
         Self::make_in(None, engine, nodes, settings)
     }
@@ -116,7 +114,6 @@ impl Cluster {
         self.join_with("")
     }
 
-    /// Like `join`, with `settings` in the node's file.
     pub(crate) fn join_with(&mut self, settings: &str) -> usize {
         let id = self.prepare_join(settings);
         self.run(id);
@@ -136,12 +133,10 @@ impl Cluster {
         Self::start_with(nodes, "").await
     }
 
-    /// Like `start`, with `settings` in each node's file.
     pub(crate) async fn start_with(nodes: usize, settings: &str) -> Self {
         Self::start_on(EngineName::Raft, nodes, settings).await
     }
 
-    /// Like `start_with`, on this engine.
     pub(crate) async fn start_on(engine: EngineName, nodes: usize, settings: &str) -> Self {
         let mut cluster = Self::make_on(engine, nodes, settings);
         cluster.run_all();
@@ -158,7 +153,6 @@ impl Cluster {
         cluster
     }
 
-    /// The proxy network between the nodes.
     pub(crate) fn network(&self) -> &Arc<Network> {
         self.network.as_ref().expect("it was started in one")
     }
@@ -315,7 +309,6 @@ impl Cluster {
         .await;
     }
 
-    /// The status that a node reports.
     pub(crate) async fn status(&self, node: usize) -> Option<NodeReport> {
         status_of(&self.clients[node - 1], &Options::default()).await.ok()
     }

@@ -65,7 +65,6 @@ struct Nodes {
     dir: TempDir,
     algorithm: &'static str,
     links: Links,
-    /// The peer list of each node.
     peers: BTreeMap<usize, String>,
     running: BTreeMap<usize, Child>,
 }
@@ -120,7 +119,6 @@ impl Nodes {
         self.dir.path().join(format!("node{node}.log"))
     }
 
-    /// The events that a node has printed.
     fn events(&self, node: usize) -> Vec<Value> {
         let log = std::fs::read_to_string(self.log(node)).unwrap_or_default();
         log.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()

@@ -37,10 +37,8 @@ use watches::Watches;
 /// The description of the first difference.
 type Compared<T = ()> = Result<T, ErrorMessage>;
 
-/// Maximum number of open watches.
 const MAX_WATCHES: usize = 12;
 
-/// A running etcd process.
 struct Etcd {
     _process: KillOnDrop,
     _dir: TempDir,

@@ -54,7 +54,6 @@ async fn put(client: &Client, key: impl Into<Bytes>, value: Bytes) -> i64 {
     client.call(&request).await.unwrap().header.unwrap().revision
 }
 
-/// A stream of watches.
 struct Watches {
     _requests: Sender<WatchRequest>,
     responses: Receiver<WatchResponse>,

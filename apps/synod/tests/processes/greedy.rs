@@ -106,7 +106,6 @@ async fn a_client_that_asks_for_much_at_once_and_reads_it_gets_all_of_it() {
     assert_eq!(counter_of(&cluster, 1, "synod_client_stalled_total"), Some(0));
 }
 
-/// Fills the store with this number of keys.
 async fn fill(kv: &KvClient, keys: usize) {
     let keys: Vec<_> = (0..keys).collect();
     for keys in keys.chunks(MAX_TXN_ACTIONS) {

@@ -16,7 +16,6 @@ use tokio::task::JoinSet;
 
 type Record = Operation<Input, Output>;
 
-/// A load under way.
 pub(crate) struct Load {
     shared: Arc<Shared>,
     lanes: JoinSet<()>,
@@ -36,7 +35,6 @@ struct Shared {
 }
 
 impl Load {
-    /// Starts `lanes` lanes over `keys` keys.
     pub(crate) fn start(kv: &KvClient, lanes: u64, keys: u64) -> Self {
         Self::start_on(std::slice::from_ref(kv), lanes, keys)
     }
@@ -65,7 +63,6 @@ impl Load {
         Self { shared, lanes: set, kv: clients[0].clone() }
     }
 
-    /// Writes acknowledged so far.
     pub(crate) fn acknowledged(&self) -> u64 {
         self.shared.acknowledged.load(Ordering::Relaxed)
     }

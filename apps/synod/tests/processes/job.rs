@@ -122,7 +122,6 @@ impl Site {
         lines
     }
 
-    /// The status of the last job.
     pub(super) fn status(&self) -> Value {
         let ran = self.run(&["status", "--json"]);
         serde_json::from_slice(&ran.stdout).unwrap_or_default()

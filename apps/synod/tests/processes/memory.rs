@@ -86,7 +86,6 @@ impl Node {
         if ran.code == Some(0) { Ok(ran.out) } else { Err((ran.out + &ran.err).into()) }
     }
 
-    /// Adds the item with this number.
     async fn add(&self, load: Load, item: u64) -> Result<String, ErrorMessage> {
         match load {
             Load::Keys => self.http(&format!("PUT /kv/k{item}"), &"v".repeat(VALUE_BYTES)).await,

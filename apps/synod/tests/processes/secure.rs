@@ -58,7 +58,6 @@ impl Secure {
         Self::start_with(nodes, &format!("services = [{services}]\n{cache}\n{log}")).await
     }
 
-    /// Like `start`, with `settings` in each node's file.
     pub(crate) async fn start_with(nodes: usize, settings: &str) -> Self {
         Self::start_by(nodes, settings, Cluster::run_all).await
     }

@@ -18,7 +18,6 @@ fn counter(cluster: &Cluster, name: &str) -> Option<u64> {
     counter_of(cluster, 1, name)
 }
 
-/// A counter of a node.
 pub(crate) fn counter_of(cluster: &Cluster, node: usize, name: &str) -> Option<u64> {
     let page = get(&cluster.https[node - 1], "/metrics");
     page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())

@@ -28,7 +28,6 @@ async fn start(nodes: usize, settings: &str) -> Cluster {
     start_with(nodes, settings, "").await
 }
 
-/// Like [`start`], with `node_settings` in each node's file.
 async fn start_with(nodes: usize, settings: &str, node_settings: &str) -> Cluster {
     start_each(nodes, || settings.to_owned(), node_settings).await
 }

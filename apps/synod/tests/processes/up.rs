@@ -29,7 +29,6 @@ impl Up {
         Self::start_logging(dir, "info", arguments)
     }
 
-    /// Starts `synod up` with this log level for the nodes.
     fn start_logging(dir: &Path, level: &str, arguments: &[&str]) -> Self {
         let mut command = synod(dir);
         command.env("SYNOD_LOG", level);

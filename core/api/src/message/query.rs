@@ -10,9 +10,7 @@ use super::{Event, Revision};
 /// A read-only request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Query {
-    /// The value of one key.
     Get {
-        /// The key to read.
         key: Bytes,
     },
     /// The keys from `start` on, in order.
@@ -37,7 +35,6 @@ pub enum Query {
 
 impl Query {
     /// The longest of the keys that it names, in bytes.
-    #[must_use]
     pub fn longest_key_bytes(&self) -> usize {
         let range = |start: &Bytes, end: Option<&Bytes>| start.len().max(end.map_or(0, Bytes::len));
         match self {
@@ -51,25 +48,18 @@ impl Query {
 /// The answer to a query, consistent as of one revision.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Answer {
-    /// The key, if it is there.
     Value {
-        /// The revision of the store.
         revision: Revision,
-        /// The key's entry, if it exists.
         entry: Option<Entry>,
     },
-    /// The keys of the range.
     Range {
-        /// The revision of the store.
         revision: Revision,
         /// The keys and their entries, in order.
         entries: Vec<(Bytes, Entry)>,
         /// Whether there are more than the bounds allowed.
         more: bool,
     },
-    /// The events of the keys.
     Changes {
-        /// The revision of the store.
         revision: Revision,
         /// The events are complete up to this revision. Pass it as `after` to continue.
         through: Revision,
@@ -78,7 +68,6 @@ pub enum Answer {
     },
     /// The requested events are no longer retained.
     Compacted {
-        /// The revision of the store.
         revision: Revision,
         /// Only events after this revision are retained.
         compacted: Revision,
@@ -113,8 +102,6 @@ pub enum Span {
 }
 
 impl Answer {
-    /// The revision of the store when it answered.
-    #[must_use]
     pub fn revision(&self) -> Revision {
         match self {
             Self::Value { revision, .. }

@@ -82,30 +82,20 @@ pub enum Target {
 pub enum Action {
     /// Set the value. No key may be set twice, or be set and deleted, in one branch.
     Put {
-        /// The key to set.
         key: Bytes,
-        /// The new value.
         value: Bytes,
-        /// Whether to return the previous entry.
         prev: bool,
     },
-    /// Read.
     Get {
-        /// The keys to read.
         keys: Span,
-        /// Maximum number of entries.
         limit: u64,
     },
-    /// Remove keys.
     Delete {
-        /// The keys to remove.
         keys: Span,
-        /// Whether to return the removed entries.
         prev: bool,
     },
 }
 
-/// The result of a transaction.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct TxnDone {
     /// The store's revision after the transaction. The revision is new only if something changed.
@@ -163,7 +153,6 @@ impl Txn {
 
 impl TxnDone {
     /// Size of the keys and values in bytes, plus a fixed overhead per result.
-    #[must_use]
     pub fn size_bytes(&self) -> usize {
         let entries = self.results.iter().flat_map(|done| match done {
             Done::Put { .. } => &[][..],

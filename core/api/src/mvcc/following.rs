@@ -17,15 +17,11 @@ pub const SWITCH_GAP: Revision = 1_000_000_000;
 /// A change of one key at the source.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Change {
-    /// The key was set.
     Put(KeyValue),
-    /// The key was deleted at this revision.
     Delete(Bytes, Revision),
 }
 
 impl Change {
-    /// The revision of the change.
-    #[must_use]
     pub fn revision(&self) -> Revision {
         match self {
             Self::Put(key) => key.mod_revision(),
@@ -37,7 +33,6 @@ impl Change {
 /// The progress of an import that follows its source.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Following {
-    /// The id of the import.
     pub import: u64,
     /// The id of the source's cluster.
     pub source: u64,
@@ -67,13 +62,10 @@ pub struct Checksum {
 }
 
 impl Checksum {
-    /// The number of keys.
-    #[must_use]
     pub fn keys(&self) -> u64 {
         self.keys
     }
 
-    /// Adds a key.
     pub fn add(&mut self, key: &KeyValue) {
         self.keys = self.keys.wrapping_add(1);
         self.sum = self.sum.wrapping_add(hash(key));

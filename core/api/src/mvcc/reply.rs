@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use super::{Alarm, Error, KeyValue, LeaseId};
 use crate::message::Revision;
 
-/// The result of a request.
 pub type Reply = Result<Done, Error>;
 
 /// The result of a successful request, or of one operation of a transaction.

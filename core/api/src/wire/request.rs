@@ -8,7 +8,6 @@ use super::kind;
 use crate::message::{Command, Query, Revision};
 use crate::mvcc::Read;
 
-/// Appends a request to apply `command` to `out`.
 pub fn write_command(id: u64, command: &Command, out: &mut Vec<u8>) {
     frame::write(kind::WRITE, 0, out, |out| {
         out.extend_from_slice(&id.to_le_bytes());
@@ -16,7 +15,6 @@ pub fn write_command(id: u64, command: &Command, out: &mut Vec<u8>) {
     });
 }
 
-/// Appends a request to answer `query` to `out`.
 pub fn write_query(id: u64, query: &Query, out: &mut Vec<u8>) {
     frame::write(kind::READ, 0, out, |out| {
         out.extend_from_slice(&id.to_le_bytes());
@@ -32,12 +30,10 @@ pub fn write_stale(id: u64, query: &Query, at_least: Revision, out: &mut Vec<u8>
     });
 }
 
-/// Appends a request for the node's status to `out`.
 pub fn write_status(id: u64, out: &mut Vec<u8>) {
     frame::write(kind::STATUS, 0, out, |out| out.extend_from_slice(&id.to_le_bytes()));
 }
 
-/// Appends a request for the node's services to `out`.
 pub fn write_services(id: u64, out: &mut Vec<u8>) {
     frame::write(kind::SERVICES, 0, out, |out| out.extend_from_slice(&id.to_le_bytes()));
 }

@@ -14,17 +14,14 @@ use synod_codec::{encode, frame};
 use super::kind;
 use crate::message::{Event, Revision, Span};
 
-/// A request to watch keys.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Watch {
-    /// The keys to watch.
     pub keys: Span,
     /// The first revision; `None`: the next.
     pub from: Option<Revision>,
     /// The newest revision that the client has seen at any node. If `from` is `None`, the watch
     /// starts after it.
     pub seen: Revision,
-    /// The kinds of events to deliver.
     pub filter: Filter,
     /// Whether events include the previous entry.
     pub prev: bool,
@@ -50,27 +47,21 @@ pub enum WatchMessage {
         /// The first revision that the watch covers.
         from: Revision,
     },
-    /// A batch of events.
     Events {
         /// The events are complete up to this revision.
         through: Revision,
         /// The events, in order.
         events: Vec<Event>,
     },
-    /// The watch has ended.
     Ended(Ended),
 }
 
-/// The reason why a watch ended.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Ended {
     /// The client cancelled the watch.
     Cancelled,
     /// The next events are compacted. Read the keys again, and watch from that revision.
-    Compacted {
-        /// The last compacted revision.
-        compacted: Revision,
-    },
+    Compacted { compacted: Revision },
     /// The connection is at its watch limit.
     TooMany,
     /// The request is invalid or not permitted.
@@ -89,7 +80,6 @@ impl Filter {
     }
 }
 
-/// Appends a request for a watch to `out`.
 pub fn write_watch(id: u64, watch: &Watch, out: &mut Vec<u8>) {
     frame::write(kind::WATCH, 0, out, |out| {
         out.extend_from_slice(&id.to_le_bytes());
@@ -97,12 +87,10 @@ pub fn write_watch(id: u64, watch: &Watch, out: &mut Vec<u8>) {
     });
 }
 
-/// Appends a request to cancel watch `id` to `out`.
 pub fn write_cancel(id: u64, out: &mut Vec<u8>) {
     frame::write(kind::CANCEL, 0, out, |out| out.extend_from_slice(&id.to_le_bytes()));
 }
 
-/// Appends a message for watch `id` to `out`.
 pub fn write_watch_message(id: u64, message: &WatchMessage, out: &mut Vec<u8>) {
     frame::write(kind::WATCH_MESSAGE, 0, out, |out| {
         out.extend_from_slice(&id.to_le_bytes());

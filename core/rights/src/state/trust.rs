@@ -260,7 +260,6 @@ impl Rights {
         *recorded == cluster && nodes.contains(&node)
     }
 
-    /// The ids of the revoked certificates.
     pub fn revoked(&self) -> &OrdSet<Digest> {
         &self.trust.revoked
     }

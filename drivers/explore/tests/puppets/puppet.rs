@@ -18,20 +18,16 @@ pub(crate) struct Puppet {
     pub(crate) shown: Option<u64>,
 }
 
-/// A request to the puppet.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Order {
-    /// Store this number.
     Take(u64),
     /// Set the timer.
     Wind,
-    /// Cancel the timer.
     Unwind,
     /// Persist a record, then send this message to all peers.
     Send(Word),
 }
 
-/// A message between puppets.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Word {
     Hello,

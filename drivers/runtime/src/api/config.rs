@@ -10,7 +10,6 @@ use synod_engine::{ClusterId, NodeId, SmallMap};
 use crate::StartError;
 use crate::{FreeSpace, LogDisk, PeerVersion};
 
-/// A node's identity, directory, addresses and limits.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
     pub node: NodeId,
@@ -32,7 +31,6 @@ pub struct NodeConfig {
     /// Whether a new directory founds a cluster without a [request](crate::Founding::request). A
     /// majority that starts without its volumes then serves an empty cluster.
     pub founds_when_empty: bool,
-    /// Queue limits and timeouts.
     pub limits: Limits,
     /// Measures free disk space.
     pub free_space: FreeSpace,
@@ -110,7 +108,6 @@ pub struct Limits {
     pub handshake_timeout_ms: u64,
     /// The first pause before a peer is dialled again, in milliseconds; it doubles, with jitter.
     pub redial_min_ms: u64,
-    /// The longest pause before a peer is dialled again, in milliseconds.
     pub redial_max_ms: u64,
     /// Time without data from a peer after which its session ends, in milliseconds. The peer may be
     /// dead, paused, or cut off in either direction. Each side sends at least four times per

@@ -21,7 +21,6 @@ pub struct NodeControl {
 }
 
 impl NodeControl {
-    /// The founding that the node belongs to.
     pub fn founding(&self) -> Founding {
         self.founding.clone()
     }

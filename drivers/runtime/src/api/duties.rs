@@ -75,7 +75,6 @@ impl<I, O> DutiesSession<I, O> {
         self.epoch
     }
 
-    /// Returns a sender of inputs to this run.
     pub fn sender(&self) -> DutiesSender<I> {
         self.sender.clone()
     }
@@ -132,20 +131,17 @@ impl<I> DutiesSender<I> {
         Ok(())
     }
 
-    /// Waits until the run has ended.
     pub async fn ended(&self) {
         self.inputs.closed().await;
     }
 }
 
-/// The reason why an input was not queued.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum InputRefused {
     /// The run of the duties has ended.
     #[error("{NotLeader}")]
     NotLeader,
-    /// The input queue is full.
     #[error("the input queue of the leader's duties is full; nothing was changed, try again")]
     Busy,
 }

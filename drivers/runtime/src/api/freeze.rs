@@ -59,7 +59,6 @@ pub struct Freezer {
     inbox: Arc<Inbox>,
 }
 
-/// The reply channel for a copy.
 pub(crate) type FreezeReply = oneshot::Sender<Result<Option<Frozen>, Refusal>>;
 
 impl AnyNode {

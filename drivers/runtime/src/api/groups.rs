@@ -20,7 +20,6 @@ pub(crate) struct GroupSlot(pub(crate) usize);
 pub struct Seed<L: Engine, S> {
     /// The group's id, equal on all nodes that host it.
     pub group: GroupId,
-    /// The engine's configuration.
     pub engine: L::Config,
     /// The state machine before the first command.
     pub empty: S,
@@ -158,7 +157,6 @@ impl AnySeed {
         Self { is_exempt, ..self }
     }
 
-    /// The number of the group.
     pub fn group(&self) -> GroupId {
         self.group
     }
@@ -177,7 +175,6 @@ impl Groups {
         (names > 0 && groups.len() == names).then_some(Self(groups))
     }
 
-    /// The index of `group`.
     pub(crate) fn slot(&self, group: GroupId) -> Option<GroupSlot> {
         self.0.binary_search(&group).ok().map(GroupSlot)
     }
@@ -192,7 +189,6 @@ impl Groups {
         self.0.iter().copied()
     }
 
-    /// The number of groups.
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }

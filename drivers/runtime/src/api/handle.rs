@@ -20,29 +20,23 @@ use crate::transport::contacts::Contacts;
 use crate::transport::duplicates::DuplicateDetector;
 use crate::{Answer, Health, Leadership, NodeControl, Oneshot, PeerVersion, Reply};
 
-/// A request to a group.
 pub enum Call<S: StateMachine, R> {
     /// Append this command to the log and apply it everywhere.
     Propose {
         /// The command. Kept in memory as long as the log keeps it: copy it out of a larger buffer.
         command: Bytes,
-        /// Receives the answer.
         reply: R,
     },
     /// Read the state linearizably.
     Read {
-        /// The query to run against the state machine.
         query: S::Query,
-        /// Receives the answer.
         reply: R,
     },
     /// Read this node's applied state without the leader. The state may be stale but never goes
     /// back, except by up to a second after a restart. A node that does not know its earlier
     /// progress answers only after a leader has confirmed the commit index.
     Local {
-        /// The query to run against the local state machine.
         query: S::Query,
-        /// Receives the answer.
         reply: R,
     },
     /// Run a function on this node's applied state, for inspections that no query offers.
@@ -50,14 +44,10 @@ pub enum Call<S: StateMachine, R> {
         /// The function. It must answer the reply or pass it on, for example to a proposal. It runs
         /// on the apply thread and delays all later work.
         look: Look<S, R>,
-        /// Receives the answer.
         reply: R,
     },
-    /// Operate on the group.
     Operate {
-        /// The operation to perform on the group.
         operation: Operation,
-        /// Receives the answer.
         reply: R,
     },
 }
@@ -65,7 +55,6 @@ pub enum Call<S: StateMachine, R> {
 /// A function that inspects a state machine and is responsible for the reply.
 pub type Look<S, R> = Box<dyn FnOnce(&S, R) + Send>;
 
-/// An administrative operation on a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Operation {
     /// Change the membership. The listed changes are made as one.
@@ -107,7 +96,6 @@ impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
         Self { request_queue, duplicates, contacts, memory, control }
     }
 
-    /// The handle of the whole node.
     pub fn node(&self) -> &NodeControl {
         &self.control
     }
@@ -144,7 +132,6 @@ impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
         self.call(Call::Read { query, reply });
     }
 
-    /// Makes one request.
     pub fn call(&self, call: Call<S, R>) {
         self.call_all([call]);
     }
@@ -206,7 +193,6 @@ impl<S: StateMachine, R: Reply<S>> Handle<S, R> {
         self.request_queue.published_state().changes()
     }
 
-    /// Subscribes to leadership changes.
     pub fn leader_changes(&self) -> watch::Receiver<Leadership> {
         self.request_queue.published_state().leader_changes()
     }
@@ -296,14 +282,11 @@ where
     }
 }
 
-/// The status of a group on this node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeStatus {
-    /// The status of the replicated log.
     pub log: Status,
     /// The incarnation of the node's directory.
     pub incarnation: Incarnation,
-    /// Whether the node's disk has free space.
     pub disk: Disk,
     /// The state of the node's links to its peers.
     pub peers: Vec<PeerStatus>,
@@ -322,10 +305,8 @@ pub enum Disk {
     Low,
 }
 
-/// The status of the link to a peer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PeerStatus {
-    /// The peer.
     pub node: NodeId,
     /// The protocol version of the session with this peer. `None` while there is no session.
     pub version: Option<PeerVersion>,

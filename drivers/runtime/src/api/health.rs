@@ -42,20 +42,17 @@ pub enum Unfit {
     Duplicate,
 }
 
-/// The report of a fault to operators.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct FaultReport {
     /// The kind of problem, for alerts.
     pub kind: &'static str,
-    /// The advice for the operator.
     pub advice: &'static str,
 }
 
 impl Unfit {
     /// The report, if this is a *fault*: a defect of this node that stops the service here. For the
     /// other reasons, requests that need no current copy are still served.
-    #[must_use]
     pub fn report(self) -> Option<FaultReport> {
         let (kind, advice) = match self {
             Self::DiskHung => (
@@ -89,7 +86,6 @@ impl Unfit {
     }
 
     /// Whether this is a [fault](Self::report).
-    #[must_use]
     pub fn is_fault(self) -> bool {
         self.report().is_some()
     }
@@ -100,7 +96,6 @@ impl Unfit {
     }
 
     /// The message for a client that is refused for this reason.
-    #[must_use]
     pub fn refusal(self) -> String {
         // The gate is closed on all nodes.
         let advice = if self == Self::Gated { "see `synod status`" } else { "use another node" };
@@ -136,13 +131,11 @@ pub struct Health {
 
 impl Health {
     /// The reason why health checks must fail, if any.
-    #[must_use]
     pub fn verdict(&self) -> Option<Unfit> {
         *self.verdict.borrow()
     }
 
     /// The reason why clients must be sent elsewhere, if any.
-    #[must_use]
     pub fn fault(&self) -> Option<Unfit> {
         self.verdict().filter(|unfit| unfit.is_fault())
     }
@@ -158,7 +151,6 @@ impl Health {
     }
 
     /// Whether the disk hangs. If no majority works without it, that is no verdict: reads go on.
-    #[must_use]
     pub fn is_disk_hung(&self) -> bool {
         self.is_disk_hung.load(Relaxed)
     }
@@ -168,7 +160,6 @@ impl Health {
     }
 
     /// Whether panics have [stopped](Unfit::Stopped) so many replicas that no node serves the group.
-    #[must_use]
     pub fn has_stopped_everywhere(&self) -> bool {
         self.has_stopped_everywhere.load(Relaxed)
     }
@@ -210,7 +201,6 @@ impl Health {
 
 impl NodeStatus {
     /// The role of this node's directory in the group, if it has one.
-    #[must_use]
     pub fn role(&self) -> Option<MemberRole> {
         let member = self.log.members.member(self.log.node)?;
 
@@ -223,7 +213,6 @@ impl NodeStatus {
     }
 
     /// The role of this node's directory in the group, unless a change of members is unfinished.
-    #[must_use]
     pub fn settled_role(&self) -> Option<MemberRole> {
         self.role().filter(|_| self.log.members_settled && !self.log.members.is_joint())
     }

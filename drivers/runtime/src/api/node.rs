@@ -55,10 +55,8 @@ pub struct AnyNode {
     pub(crate) thread: Option<JoinHandle<()>>,
 }
 
-/// The reason why a node stopped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StopReason {
-    /// A shutdown was requested.
     Shutdown,
     /// Stored data is lost, for example a snapshot is unreadable. Nothing was changed.
     Damaged(String),
@@ -283,36 +281,30 @@ fn begin(
 
 impl<S: StateMachine, R> Node<S, R> {
     /// The handle of the first group, which is the only one after [`start`].
-    #[must_use]
     pub fn handle(&self) -> Handle<S, R> {
         self.handles.values().next().cloned().expect("a node hosts one group at least")
     }
 
     /// The handle of `group`; `None` if this node does not host it.
-    #[must_use]
     pub fn group(&self, group: GroupId) -> Option<Handle<S, R>> {
         self.handles.get(&group).cloned()
     }
 
-    /// The hosted groups and their handles.
     pub fn groups(&self) -> impl ExactSizeIterator<Item = (GroupId, &Handle<S, R>)> {
         self.handles.iter().map(|(group, handle)| (*group, handle))
     }
 
     /// The identity of the node's directory.
-    #[must_use]
     pub fn identity(&self) -> &Identity {
         self.node.identity()
     }
 
     /// The listen address for peers.
-    #[must_use]
     pub fn peer_address(&self) -> SocketAddr {
         self.node.peer_address()
     }
 
     /// The runtime of the core's own thread: see [`AnyNode::runtime`].
-    #[must_use]
     pub fn runtime(&self) -> &tokio::runtime::Handle {
         self.node.runtime()
     }
@@ -332,7 +324,6 @@ impl<S: StateMachine, R> Node<S, R> {
 impl AnyNode {
     /// The handle of `group`. `None` if this node does not host it with these state machine and
     /// reply types.
-    #[must_use]
     pub fn group<S: StateMachine + 'static, R: 'static>(
         &self,
         group: GroupId,
@@ -342,7 +333,6 @@ impl AnyNode {
 
     /// The handle of a group that is not a log. `None` if this node does not host it with engine
     /// `E`.
-    #[must_use]
     pub fn engine<E: HostedWorker>(&self, group: GroupId) -> Option<EngineHandle<E>> {
         self.handles.get(&group)?.downcast_ref().cloned()
     }
@@ -366,7 +356,6 @@ impl AnyNode {
     }
 
     /// Whether the node has stopped because one of its folders was taken away or mounted over.
-    #[must_use]
     pub fn has_lost_folder(&self) -> bool {
         self.inbox.has_lost_folder.load(std::sync::atomic::Ordering::Relaxed)
     }
@@ -378,32 +367,25 @@ impl AnyNode {
         }
     }
 
-    /// The founding that the node belongs to.
-    #[must_use]
     pub fn founding(&self) -> Founding {
         self.founding.clone()
     }
 
-    /// The groups that this node hosts.
     pub fn groups(&self) -> impl ExactSizeIterator<Item = GroupId> {
         self.handles.keys().copied()
     }
 
     /// The identity of the node's directory.
-    #[must_use]
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
 
-    /// The listen address for peers.
-    #[must_use]
     pub fn peer_address(&self) -> SocketAddr {
         self.peer_address
     }
 
     /// The runtime of the core's own thread. A server whose connections are served there saves two
     /// changes of thread per request, and must not block. Its tasks end with the node.
-    #[must_use]
     pub fn runtime(&self) -> &tokio::runtime::Handle {
         &self.runtime
     }

@@ -8,10 +8,8 @@ use synod_engine::Blob;
 
 use crate::{FaultKind, IdentityError, Lock, PeerVersion};
 
-/// The reason why a node could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The directory cannot be used.
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// The bounds contradict each other; nothing was changed.
@@ -32,13 +30,7 @@ pub enum StartError {
     #[error(
         "cannot listen on {address}: {error}; nothing was changed; is another process using it?"
     )]
-    Listen {
-        /// The address that could not be bound.
-        address: SocketAddr,
-        /// The underlying error.
-        error: io::Error,
-    },
-    /// The log cannot be opened.
+    Listen { address: SocketAddr, error: io::Error },
     #[error(transparent)]
     Log(#[from] synod_wal::OpenError),
     /// The log holds records that this engine cannot replay. They are corrupt or from another
@@ -47,7 +39,6 @@ pub enum StartError {
     Replay {
         /// The log directory.
         dir: PathBuf,
-        /// A description of the problem.
         why: String,
     },
     /// A snapshot that the log needs is not what was written. Nothing was changed.
@@ -60,17 +51,10 @@ pub enum StartError {
         dir: PathBuf,
         /// The snapshot as the log describes it.
         blob: Blob,
-        /// A description of the damage.
         why: String,
     },
-    /// Something else failed.
     #[error("{path}: {error}")]
-    Io {
-        /// The path being read or written.
-        path: PathBuf,
-        /// The underlying error.
-        error: io::Error,
-    },
+    Io { path: PathBuf, error: io::Error },
 }
 
 impl StartError {

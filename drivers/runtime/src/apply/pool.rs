@@ -30,7 +30,6 @@ pub(crate) trait ApplyLane: Send + Sync {
     fn take(&self, all: bool) -> usize;
     /// Runs the taken work in order and replies. After a failure, the remaining work was not done.
     fn serve(&self) -> Result<(), Stop>;
-    /// Whether work is queued.
     fn has_more(&self) -> bool;
     /// Discards the taken work and replies to its callers.
     fn drop_in_hand(&self);
@@ -151,7 +150,6 @@ impl Pool {
         }
     }
 
-    /// The main loop of an apply thread.
     pub(crate) fn run(&self) {
         while let Some(slot) = self.next() {
             // Work is split into pieces only to be fair to other groups.

@@ -53,7 +53,6 @@ pub(crate) struct Replica<S: StateMachine, R, D: Duties<S>> {
     pub(crate) port: Option<ConnectedPort<S, D>>,
 }
 
-/// The schedule of the leader's duties.
 pub(crate) struct DutySchedule {
     begun: Instant,
     /// The deadline last reported to the core.
@@ -116,7 +115,6 @@ impl<S: HostedState, R: Reply<S>, D: HostedDuties<S>> Replica<S, R, D> {
         }
     }
 
-    /// Reports the applied index to the core.
     pub(crate) fn report_applied(&self) {
         self.inbox.applied(self.slot, self.machine.applied().max(self.compare.skipped).0);
     }

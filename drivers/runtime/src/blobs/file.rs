@@ -193,7 +193,6 @@ impl From<Flaw> for io::Error {
     }
 }
 
-/// A snapshot that cannot be restored.
 #[derive(Debug, thiserror::Error)]
 #[error("snapshot {path}: {error}")]
 pub(crate) struct ReadError {

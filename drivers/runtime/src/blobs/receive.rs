@@ -179,7 +179,6 @@ struct PartialBlob<'a, F = File> {
     unsynced: usize,
 }
 
-/// A file that can be made durable.
 trait Durable: Write {
     fn sync(&mut self) -> io::Result<()>;
 }

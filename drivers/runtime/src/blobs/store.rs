@@ -227,12 +227,10 @@ fn is_blob_or_part(name: &OsStr) -> bool {
 }
 
 impl BlobPin {
-    /// The blob's id.
     pub(crate) fn id(&self) -> u64 {
         self.id
     }
 
-    /// The path of the complete blob.
     pub(crate) fn path(&self) -> PathBuf {
         self.store.whole_path(self.id)
     }

@@ -10,7 +10,6 @@ use bytes::BytesMut;
 use synod_engine::{NodeId, SmallMap};
 use synod_io::sync::{lock, wait};
 
-/// The direction of a transfer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Direction {
     In,

@@ -20,7 +20,6 @@ use crate::{AnySeed, NodeControl};
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Comparison {
-    /// The name of the group's service.
     pub service: String,
     /// The last result.
     pub standing: Standing,

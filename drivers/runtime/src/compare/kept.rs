@@ -39,7 +39,6 @@ pub(crate) struct Kept {
     failure: Arc<Mutex<Option<String>>>,
 }
 
-/// The reason why a state was not kept.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum KeepError {
     #[error("{} has {MAX_FILES} earlier states of this service; remove or move them", .0.display())]

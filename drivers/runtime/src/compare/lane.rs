@@ -71,7 +71,6 @@ pub(crate) enum Step {
     Unmark(Marker),
 }
 
-/// The state of one group's lane.
 pub(crate) struct CompareLane {
     version: u64,
     jobs: mpsc::Sender<Job>,

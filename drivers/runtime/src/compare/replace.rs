@@ -23,7 +23,6 @@ const NOTICE_TIME: Duration = Duration::from_millis(200);
 /// Interval between attempts to write the new snapshot.
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The progress of a replacement.
 pub(super) struct Replacement {
     /// The majority whose state this replica gets.
     majority: Vec<NodeId>,

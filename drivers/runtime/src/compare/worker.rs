@@ -71,7 +71,6 @@ impl Worker {
         (sender, Self { net, jobs })
     }
 
-    /// The thread's main loop.
     pub(crate) fn run(self) {
         for job in &self.jobs {
             match job {

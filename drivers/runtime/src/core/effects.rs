@@ -66,7 +66,6 @@ pub(crate) struct GroupState {
     pub(crate) blobs: Ledger,
     /// The published state, if the group is a log.
     pub(crate) published_state: Option<Arc<Published>>,
-    /// The group's membership.
     pub(crate) members: Arc<Membership>,
     /// The peer incarnations that the membership names.
     pub(crate) incarnations: Incarnations,
@@ -75,7 +74,6 @@ pub(crate) struct GroupState {
     pub(crate) strange: SmallSet<NodeId>,
     /// The leader, as far as this node knows.
     pub(crate) leader: Option<NodeId>,
-    /// The commit index.
     pub(crate) committed: Index,
     /// Whether the previous run may have exposed more than this run has applied. If so, local reads
     /// wait until a leader confirms the commit index.
@@ -125,7 +123,6 @@ impl Shared {
         }
     }
 
-    /// Records whether disk space is low.
     pub(crate) fn disk_low(&self, low: bool) {
         self.net.set_disk_low(low);
     }
@@ -326,7 +323,6 @@ impl GroupOutlets<'_> {
         }
     }
 
-    /// Handles an event from the log.
     fn dispatch_event(&mut self, event: Event) {
         let Self { shared, own, user } = self;
         let mut claim = None;

@@ -19,7 +19,6 @@ use crate::requests::user::{GroupUser, Portion, Taken};
 use crate::storage::commit_marks::CommitMark;
 use crate::{Disk, NodeStatus};
 
-/// A group of this node.
 pub(crate) struct Group {
     pub(crate) log: Box<dyn GroupLog>,
     pub(crate) user: Box<dyn GroupUser>,

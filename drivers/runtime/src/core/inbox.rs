@@ -64,7 +64,6 @@ pub(crate) enum Control {
         session: u64,
         incarnation: Incarnation,
     },
-    /// A session ended.
     Closed {
         peer: NodeId,
         session: u64,
@@ -117,7 +116,6 @@ pub(crate) enum Control {
     RewriteSnapshot {
         group: GroupId,
     },
-    /// Input for the comparison of replicas.
     Compare(crate::compare::Input),
     /// The gates of all groups advance.
     Gate(Gate),
@@ -141,9 +139,7 @@ pub(crate) enum Control {
     },
 }
 
-/// A message from a peer.
 pub(crate) struct Arrived {
-    /// The group that it is for.
     pub(crate) slot: GroupSlot,
     pub(crate) from: NodeId,
     /// The session of the link that it came by; `None` if it came with an attachment.
@@ -153,7 +149,6 @@ pub(crate) struct Arrived {
     pub(crate) claim: Option<BlobPin>,
 }
 
-/// The shutdown mode of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Stop {
     /// Finish what was begun.
@@ -193,7 +188,6 @@ impl From<Stop> for StopReason {
 }
 
 impl Inbox {
-    /// An empty inbox that wakes the core through `wake`.
     pub(crate) fn new(wake: Arc<Notify>, max_bytes: usize) -> Self {
         Self {
             arrivals: Mutex::default(),

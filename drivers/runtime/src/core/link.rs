@@ -29,7 +29,6 @@ impl Delivery {
     }
 }
 
-/// The core's end of the link to a peer.
 pub(crate) struct Link {
     pub(crate) outbox: Arc<Outbox>,
     /// The session that the engines know to be open. Their messages are sent in it or dropped,
@@ -45,11 +44,9 @@ pub(crate) struct Link {
     queued: Queued,
 }
 
-/// A session of a link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Session {
     pub(crate) number: u64,
-    /// The peer's incarnation.
     pub(crate) incarnation: Incarnation,
 }
 

@@ -47,7 +47,6 @@ pub(crate) struct Decoder {
 }
 
 impl Decoder {
-    /// The decoder for log `L`.
     pub(crate) fn of<L: HostedLog>() -> Self {
         Self { message: message::<L::Message>, entries: entries::<L> }
     }
@@ -57,7 +56,6 @@ impl Decoder {
         Self { message: message::<E::Message>, entries: |_| Ok(None) }
     }
 
-    /// Decodes a peer's message.
     pub(crate) fn message(self, bytes: &[u8]) -> Result<AnyMessage, Malformed> {
         (self.message)(bytes)
     }
@@ -102,12 +100,10 @@ pub(crate) trait Replay: Send {
     /// Prevents the engine from founding a group when it starts.
     fn founds_nothing(&mut self) {}
 
-    /// The status, if the engine is a log.
     fn status(&self) -> Option<Status> {
         None
     }
 
-    /// The decoder for this engine's messages and records.
     fn decoder(&self) -> Decoder;
 
     /// Hosts the engine on `node`, with peers `others`. `name` is set if the node has several
@@ -122,7 +118,6 @@ pub(crate) trait Replay: Send {
     ) -> Box<dyn GroupLog>;
 }
 
-/// The reason why a record cannot be replayed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReplayError {
     /// The bytes are no record of this engine.
@@ -136,13 +131,10 @@ pub(crate) enum ReplayError {
 /// The properties of a replayed record that recovery needs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Replayed {
-    /// Whether it replaces what was there before.
     pub(crate) is_checkpoint: bool,
-    /// The blob that the record names.
     pub(crate) blob: Option<Blob>,
 }
 
-/// Decodes a record of an earlier run and replays it into `engine`.
 pub(crate) fn replay_record<E: Engine<Record: DeserializeOwned>>(
     engine: &mut E,
     record: &[u8],
@@ -194,16 +186,18 @@ impl<L: HostedLog> Replay for Replaying<L> {
     }
 }
 
-/// Input to a group's log, other than requests and timers.
 pub(crate) enum LogInput {
-    /// The log starts running.
     Start,
-    /// A message from a peer.
-    Message { from: NodeId, message: AnyMessage },
+    Message {
+        from: NodeId,
+        message: AnyMessage,
+    },
     /// A session that was already open. Messages held for it are kept.
     Linked(NodeId),
-    /// A task finished.
-    TaskDone { id: TaskId, output: Output },
+    TaskDone {
+        id: TaskId,
+        output: Output,
+    },
     /// The state machine has applied up to this index.
     Applied(u64),
 }
@@ -211,7 +205,6 @@ pub(crate) enum LogInput {
 /// The engine of a running group. See [`Host`] for the methods. Methods with a default apply only
 /// to logs, except [`take_requests`](Self::take_requests).
 pub(crate) trait GroupLog: Send {
-    /// Takes one input.
     fn take(&mut self, now: Instant, input: LogInput);
     /// Takes these requests, in order, and leaves none.
     fn ask(&mut self, now: Instant, requests: &mut Vec<(Token, Request)>) {
@@ -228,7 +221,6 @@ pub(crate) trait GroupLog: Send {
     }
     /// A link's session began or ended.
     fn link(&mut self, now: Instant, peer: NodeId, state: LinkState, out: &mut GroupOutlets<'_>);
-    /// Fires the timers that are due.
     fn fire(&mut self, now: Instant, out: &mut GroupOutlets<'_>);
     /// Reports that all records up to `durable` are durable.
     fn durable(&mut self, now: Instant, durable: Position, out: &mut GroupOutlets<'_>);
@@ -236,11 +228,9 @@ pub(crate) trait GroupLog: Send {
     fn flush(&mut self, now: Instant, out: &mut GroupOutlets<'_>);
     /// Replaces the other members, and returns the new ones.
     fn regroup(&mut self, others: Vec<NodeId>) -> Vec<NodeId>;
-    /// The other members.
     fn others(&self) -> &[NodeId];
     /// The number of records persisted in this run.
     fn persisted(&self) -> Position;
-    /// The deadline of the next timer.
     fn deadline(&self) -> Option<Instant>;
     fn status(&self) -> Option<Status> {
         None

@@ -8,10 +8,8 @@ use synod_engine::Instant;
 use super::Core;
 use crate::api::groups::GroupSlot;
 
-/// The longest pause between two handovers by one replica.
 pub(super) const MAX_HANDOVER_PAUSE: Duration = Duration::from_secs(60);
 
-/// The core's state for a stopped group.
 pub(super) struct Stopped {
     /// The time of the stop, or of the last sign that another replica works.
     quiet_since: Instant,

@@ -35,7 +35,6 @@ pub(crate) fn log_input<E: Engine>(group: Option<GroupId>, input: &Input<E>) {
     }
 }
 
-/// Logs the effects of a step.
 #[inline]
 pub(crate) fn log_effects<E: Engine>(group: Option<GroupId>, effects: &[Effect<E>]) {
     if !enabled!(target: TARGET, Level::DEBUG) {
@@ -56,7 +55,6 @@ pub(crate) fn log_effects<E: Engine>(group: Option<GroupId>, effects: &[Effect<E
     }
 }
 
-/// Logs the durable position.
 #[inline]
 pub(crate) fn durable(group: Option<GroupId>, position: Position) {
     debug!(target: TARGET, group = group.map(display), "durable up to {}", position.0);

@@ -34,7 +34,6 @@ impl<T: Copy + Ord> Timers<T> {
         self.set.retain(|(name, _)| *name != timer);
     }
 
-    /// The deadline of `timer`, if it is set.
     pub(crate) fn deadline(&self, timer: T) -> Option<Instant> {
         self.set.iter().find(|(name, _)| *name == timer).map(|(_, deadline)| *deadline)
     }
@@ -60,7 +59,6 @@ pub(crate) struct Wheel {
 }
 
 impl Wheel {
-    /// A wheel for `groups` groups.
     pub(crate) fn new(groups: usize) -> Self {
         Self { heap: BinaryHeap::new(), armed: vec![None; groups] }
     }

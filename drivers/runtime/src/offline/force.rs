@@ -20,7 +20,6 @@ use crate::startup::recovery::Recovery;
 use crate::storage::group_kinds::Kinds;
 use crate::{FaultKind, Identity, IdentityError, Lock, NodeConfig};
 
-/// An error from `force`.
 #[derive(Debug, thiserror::Error)]
 pub enum ForceError {
     /// The directory's identity is unreadable, or another process uses it. Nothing was changed.
@@ -37,12 +36,7 @@ pub enum ForceError {
     Records(String),
     /// Something else failed. The cluster id may be new already; try again.
     #[error("{path}: {error}; try again")]
-    Io {
-        /// The path being read or written.
-        path: PathBuf,
-        /// The underlying error.
-        error: io::Error,
-    },
+    Io { path: PathBuf, error: io::Error },
 }
 
 impl ForceError {
@@ -59,7 +53,6 @@ impl ForceError {
 
 /// Runs `act` on every group's engine, makes the resulting records durable, and gives the directory
 /// a new cluster id. Returns the new identity.
-/// Fails with [`ForceError`]
 pub fn force<L, W>(
     lock: &Lock,
     engine: impl Fn(&Identity, GroupId) -> L::Config,

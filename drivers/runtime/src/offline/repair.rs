@@ -24,10 +24,8 @@ use crate::storage::{commit_marks, group_kinds};
 use crate::volumes::{Volume, VolumeFault, Volumes, files_in};
 use crate::{FaultKind, Identity, IdentityError, Lock, SoundLog};
 
-/// The result of examining a directory.
 #[derive(Debug)]
 pub struct Checkup {
-    /// The directory's identity.
     pub identity: Identity,
     /// The number of live records in the log; 0 if it cannot be read.
     pub records: usize,
@@ -37,14 +35,11 @@ pub struct Checkup {
     pub damage: Vec<Damage>,
 }
 
-/// A damaged file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Damage {
-    /// The file or directory.
     pub file: PathBuf,
     /// The byte offset in the file, if known.
     pub offset: Option<u64>,
-    /// A description of the damage.
     pub why: String,
 }
 
@@ -52,7 +47,6 @@ pub struct Damage {
 pub struct AnyLog(Box<dyn Replay>);
 
 impl AnyLog {
-    /// Creates a log of type `L`.
     pub fn new<L: HostedLog>(config: L::Config) -> Self {
         Self(Box::new(Replaying(L::new(config))))
     }
@@ -67,13 +61,11 @@ impl From<SoundLog> for AnyLog {
 /// The result of `give_up`.
 #[derive(Debug)]
 pub struct Renewed {
-    /// The node's new identity.
     pub identity: Identity,
     /// The directory with the old log and snapshots; `None` if there were none.
     pub aside: Option<PathBuf>,
 }
 
-/// The reason why a directory cannot be examined or repaired.
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
     /// The directory's identity is unreadable, or another process uses it. Nothing was changed.
@@ -84,12 +76,7 @@ pub enum RepairError {
     Log(#[from] OpenError),
     /// Another I/O error. Files already moved aside stay there; try again.
     #[error("{path}: {error}; nothing was deleted")]
-    Io {
-        /// The path being read, moved or written.
-        path: PathBuf,
-        /// The underlying error.
-        error: io::Error,
-    },
+    Io { path: PathBuf, error: io::Error },
 }
 
 impl RepairError {

@@ -24,9 +24,7 @@ use crate::{Founding, Frozen, Lock, NodeConfig, StartError};
 /// A group and its initial state.
 pub struct Restored<'a> {
     pub group: GroupId,
-    /// The name of the group's service.
     pub service: &'a str,
-    /// The group's state.
     pub state: &'a Frozen,
 }
 

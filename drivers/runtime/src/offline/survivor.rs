@@ -96,12 +96,10 @@ impl Survivor {
         Ok(Self { kinds: lock.groups()?, lock, identity, entries: recovered.entries, damage })
     }
 
-    /// The directory.
     pub fn dir(&self) -> &Path {
         self.lock.dir()
     }
 
-    /// The directory's identity.
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
@@ -152,7 +150,6 @@ impl Survivor {
     }
 
     /// Writes the snapshot of a state that keeps itself on disk. A start removes it unless the log names it.
-    /// Fails if the file cannot be written.
     pub fn write_empty_snapshot(&self) -> Result<Blob, ForceError> {
         let write = || {
             let room = Room::new(FreeSpace::default(), &Limits::default());

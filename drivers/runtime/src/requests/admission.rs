@@ -14,14 +14,14 @@ const SMALL_COMMAND_BYTES: usize = 4 << 10;
 /// Maximum bytes of records that wait for a low disk. They must fit in the rest of the last segment.
 pub(crate) const LOW_UNDURABLE_BYTES: usize = 2 << 20;
 
-/// The kind of a request.
 #[derive(Clone, Copy)]
 pub(crate) enum RequestKind<'a> {
     /// A command, and the function that decides whether it may use the disk reserve.
-    Write { command: &'a [u8], uses_reserve: fn(&[u8]) -> bool },
-    /// A membership change.
+    Write {
+        command: &'a [u8],
+        uses_reserve: fn(&[u8]) -> bool,
+    },
     Change(&'a [Change]),
-    /// Anything else.
     Else,
 }
 

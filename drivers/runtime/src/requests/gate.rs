@@ -31,7 +31,6 @@ pub enum Gate {
     Closed,
     /// Like `Closed`, but snapshots run, because the log has no room for an exempt command.
     Compacting,
-    /// The group serves.
     Open,
 }
 

@@ -48,7 +48,6 @@ impl RequestSignal {
     }
 }
 
-/// The queue of one group's requests for the core.
 pub(crate) struct RequestQueue<S: StateMachine, R> {
     waiting: Mutex<Waiting<S, R>>,
     pub(crate) slot: GroupSlot,
@@ -81,7 +80,6 @@ impl<S: StateMachine, R> RequestQueue<S, R> {
         }
     }
 
-    /// The group's published state.
     pub(crate) fn published_state(&self) -> &Arc<Published> {
         &self.published_state
     }
@@ -153,27 +151,22 @@ impl Published {
         Self { status: watch::Sender::new(status), leadership, health }
     }
 
-    /// The last published status.
     pub(crate) fn status(&self) -> NodeStatus {
         self.status.borrow().clone()
     }
 
-    /// Subscribes to the status.
     pub(crate) fn changes(&self) -> watch::Receiver<NodeStatus> {
         self.status.subscribe()
     }
 
-    /// Publishes the status.
     pub(crate) fn publish(&self, status: NodeStatus) {
         self.status.send_replace(status);
     }
 
-    /// Subscribes to leadership changes.
     pub(crate) fn leader_changes(&self) -> watch::Receiver<Leadership> {
         self.leadership.subscribe()
     }
 
-    /// Publishes a leadership change.
     pub(crate) fn publish_leadership(&self, leadership: Leadership) {
         self.leadership.send_replace(leadership);
     }

@@ -71,7 +71,6 @@ pub(crate) trait GroupUser: Send {
         freeze::answer(freeze_reply, Ok(None));
         None
     }
-    /// Queues a copy of the applied state.
     fn freeze_applied(&mut self, freeze_reply: FreezeReply) {
         freeze::answer(freeze_reply, Ok(None));
     }
@@ -91,7 +90,6 @@ pub(crate) trait GroupUser: Send {
     /// Appends the requests of the duties to `asked`.
     fn propose(&mut self, requests: DutyRequests, asked: &mut Vec<(Token, Request)>);
 
-    /// Whether there are replies or work to deliver.
     fn has_output(&self) -> bool;
     /// Sends the replies. Returns whether work is pending too.
     fn answer(&mut self) -> bool;
@@ -100,7 +98,6 @@ pub(crate) trait GroupUser: Send {
     /// Gives work to the threads that apply.
     fn append(&mut self, to: &mut Filling<'_>);
 
-    /// Refuses all further requests.
     fn close(&self);
     /// Ends all pending requests as refused or unknown, because the node stops.
     fn abandon(&mut self);
@@ -164,9 +161,7 @@ pub(crate) struct User<S: StateMachine, R, D: Duties<S>> {
 
 /// The destination of an accepted call.
 enum Admitted<S: StateMachine, R> {
-    /// A request for the log.
     Request(Asked<S::Query>, R),
-    /// A read of the local state.
     Local(S::Query, R),
     /// An inspection of the local state.
     Consult(Look<S, R>, R),

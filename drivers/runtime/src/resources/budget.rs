@@ -134,7 +134,6 @@ impl NodeConfig {
         self
     }
 
-    /// The node's budget, if it was given one.
     pub fn budget(&self) -> Option<&Budget> {
         self.free_space.budget.as_ref()
     }
@@ -182,7 +181,6 @@ impl Budget {
         self.0.plan.snapshot_room_bytes.unwrap_or(u64::MAX)
     }
 
-    /// The amount of `resource` that all services use.
     pub fn used(&self, resource: Resource) -> u64 {
         read(&self.0.accounts).iter().map(|usage| usage.used(resource)).sum()
     }
@@ -323,17 +321,14 @@ impl Usage {
 }
 
 impl Account {
-    /// The name of the service.
     pub fn name(&self) -> &str {
         &self.usage.name
     }
 
-    /// The budget that the account is part of.
     pub fn budget(&self) -> &Budget {
         &self.budget
     }
 
-    /// The amount that the service uses.
     pub fn used(&self, resource: Resource) -> u64 {
         self.usage.used(resource)
     }

@@ -158,7 +158,6 @@ impl fmt::Debug for LogDisk {
     }
 }
 
-/// The state of the disk monitor.
 pub(crate) struct DiskMonitor {
     pub(crate) dir: PathBuf,
     pub(crate) home: Home,

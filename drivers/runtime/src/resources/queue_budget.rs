@@ -28,7 +28,6 @@ impl QueueBudget {
         if self.is_shared { own.saturating_add(more) <= left } else { more <= left }
     }
 
-    /// The amount in use.
     pub(crate) fn used(&self) -> usize {
         self.used.load(Ordering::Relaxed)
     }

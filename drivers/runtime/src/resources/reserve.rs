@@ -61,12 +61,10 @@ pub struct DiskReserve {
 }
 
 impl DiskReserve {
-    /// A reserve that keeps `kept_bytes` free.
     pub fn new(free: FreeSpace, kept_bytes: u64) -> Self {
         Self { free, kept_bytes, inodes: InodeUse::Alone, account: None }
     }
 
-    /// The reserve of the node with this configuration.
     pub fn of(config: &NodeConfig) -> Self {
         let account = config.budget().map(Budget::own_account);
         let reserve = Self::new(config.free_space.clone(), config.limits.ample_bytes());

@@ -8,10 +8,8 @@ use synod_wal::Options;
 
 use crate::LogDisk;
 
-/// A node's identity, directory, addresses and limits.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// This node.
     pub node: NodeId,
     /// The cluster id. Stored in a new directory; a directory of another cluster is refused.
     pub cluster: ClusterId,
@@ -22,9 +20,7 @@ pub struct Config {
     /// The addresses of the other members. An entry for this node is ignored. Port 0 means that the
     /// address is unknown until that member sends a datagram.
     pub peers: SmallMap<NodeId, SocketAddr>,
-    /// Queue and size limits.
     pub limits: Limits,
-    /// The disk that the log is written to.
     pub log_disk: LogDisk,
 }
 

@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synod_engine::{SmallSet, SmallMap, 
-    Class, Engine, GroupId, Incarnation, Input, Instant, Message as _, NodeId, Position,
+use synod_engine::{
+    Class, Engine, GroupId, Incarnation, Input, Instant, Message as _, NodeId, Position, SmallMap,
+    SmallSet,
 };
 use synod_io::sync::lock;
 use tokio::sync::mpsc::Receiver;
@@ -54,7 +55,6 @@ pub(crate) struct Core<E: HostedEngine, U> {
     pub(crate) waiting: Waiting<E>,
 }
 
-/// The destination of the engine's effects.
 pub(crate) struct Out<E: HostedEngine, U> {
     pub(crate) me: Identity,
     pub(crate) user: U,

@@ -18,7 +18,6 @@ pub(crate) fn framing(max_bytes: usize) -> Framing {
 pub(crate) struct Envelope {
     pub(crate) cluster: ClusterId,
     pub(crate) from: NodeId,
-    /// The sender's incarnation.
     pub(crate) incarnation: Incarnation,
     pub(crate) to: NodeId,
     /// The receiver's incarnation, if the sender knows it.

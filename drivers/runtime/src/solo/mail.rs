@@ -18,7 +18,6 @@ pub(crate) struct Mail<E: Engine> {
     max_requests: usize,
 }
 
-/// The pending input.
 pub(crate) struct Waiting<E: Engine> {
     /// The position up to which records are durable.
     pub(crate) durable: Position,
@@ -48,7 +47,6 @@ impl<E: Engine> Asked<E> {
     }
 }
 
-/// Too many requests wait; nothing was changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("too many requests wait; nothing was changed; try again")]
 pub struct Busy;

@@ -232,14 +232,10 @@ impl<E: HostedEngine> Node<E> {
         }
     }
 
-    /// The identity of the node's directory.
-    #[must_use]
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
 
-    /// The datagram counts so far.
-    #[must_use]
     pub fn counts(&self) -> Counts {
         *synod_io::sync::lock(&self.counts)
     }

@@ -21,18 +21,15 @@ pub struct Peers {
 /// An invalid list of peers. The messages refer to the flag `--peers`.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BadPeers {
-    /// Two nodes have the same id.
     #[error("--peers names node {0} twice")]
     Twice(u64),
     /// Two nodes have the same address, or an address has port 0.
     #[error("--peers needs a port for node {node} that no other has: {place}")]
     NoPort {
-        /// The node's id.
         node: u64,
         /// The address as written.
         place: String,
     },
-    /// The requested node is not in the list.
     #[error("--peers does not name node {0}; nothing was changed")]
     Stranger(u64),
     /// Too few names could be resolved on this host.
@@ -50,7 +47,6 @@ pub enum BadPeers {
 
 impl Peers {
     /// Parses one entry: `ID=HOST:PORT`.
-    /// The error is a message, if the text has another form.
     pub fn read_one(text: &str) -> Result<(u64, String), String> {
         let parts = text.trim().split_once('=');
         let parts = parts.and_then(|(id, place)| Some((id.parse().ok()?, place)));

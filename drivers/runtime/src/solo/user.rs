@@ -6,7 +6,6 @@ use crate::host::Host;
 
 /// Receives an engine's events and tasks. Runs on the core's thread and must not block.
 pub trait User<E: Engine>: Send + 'static {
-    /// Receives an event from the engine.
     fn told(&mut self, event: E::Event);
 
     /// Starts a task. Run it on another thread, and report when it is
@@ -40,20 +39,10 @@ impl<E: Engine> User<E> for () {
 /// An observable event of a running node.
 pub enum Sight<'a, E: Engine> {
     /// The engine is about to receive a message, from a peer or from itself.
-    Heard {
-        /// The sender.
-        from: NodeId,
-        /// The incoming message.
-        message: &'a E::Message,
-    },
+    Heard { from: NodeId, message: &'a E::Message },
     /// A message is sent to a peer. Earlier records are durable, unless it was sent with
     /// `When::Now`.
-    Said {
-        /// The receiver.
-        to: NodeId,
-        /// The outgoing message.
-        message: &'a E::Message,
-    },
+    Said { to: NodeId, message: &'a E::Message },
     /// A record is being written. Held effects wait for it.
     Persisted(&'a E::Record),
 }

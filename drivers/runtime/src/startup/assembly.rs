@@ -63,7 +63,6 @@ use crate::{
     Reserved, StartError,
 };
 
-/// The parts of a node.
 pub(crate) struct NodeParts {
     registry: Registry,
     metrics: Arc<Metrics>,
@@ -265,7 +264,6 @@ impl NodeParts {
         }
     }
 
-    /// Makes groups of the seeds.
     fn build_groups(
         &mut self,
         seeds: Vec<AnySeed>,
@@ -467,7 +465,6 @@ impl NodeParts {
         })
     }
 
-    /// Starts to listen.
     fn connections(&mut self) -> io::Result<()> {
         let _guard = self.runtime.enter();
         for listener in self.listeners.drain(..) {

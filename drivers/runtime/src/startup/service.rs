@@ -63,12 +63,10 @@ pub(crate) struct Opened {
 
 /// A state machine before the first command, of whatever kind.
 pub(crate) trait Service: Any + Send {
-    /// Whether the state machine has a digest.
     fn is_compared(&self) -> bool {
         false
     }
 
-    /// Whether the state machine keeps itself on disk.
     fn is_on_disk(&self) -> bool {
         false
     }

@@ -154,7 +154,6 @@ fn report(inbox: &Inbox, metrics: &Metrics, sync_report: SyncReport) {
     }
 }
 
-/// Starts a thread of this name.
 pub(crate) fn spawn(
     name: &str,
     work: impl FnOnce() + Send + 'static,

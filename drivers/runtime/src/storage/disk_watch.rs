@@ -45,7 +45,6 @@ impl DiskWatch {
         Self(Arc::new(Shared { dir: dir.to_owned(), state: Mutex::default() }))
     }
 
-    /// The watched folder.
     pub fn dir(&self) -> &Path {
         &self.0.dir
     }

@@ -30,7 +30,6 @@ pub(crate) const FILE: &str = "groups.toml";
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct GroupKind {
-    /// The name of the service.
     pub service: String,
     /// The name of the replicated log that the group runs on.
     pub log: String,
@@ -201,7 +200,6 @@ fn is_intact(text: &str) -> bool {
     toml::from_str::<Written>(text).is_ok()
 }
 
-/// The name of a blob's file.
 fn name(blob: u64) -> String {
     format!("{blob:016x}")
 }

@@ -33,11 +33,8 @@ const FILE: &str = "identity.toml";
 /// The owner of a directory, and its known peers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Identity {
-    /// The cluster that the directory belongs to.
     pub cluster: ClusterId,
-    /// The node that owns the directory.
     pub node: NodeId,
-    /// The incarnation of this directory.
     pub incarnation: Incarnation,
     /// The name of the engine that wrote the directory, if the engine has a name.
     pub engine: Option<String>,
@@ -141,8 +138,6 @@ impl Lock {
         self.file.unlock().ok();
     }
 
-    /// The locked directory.
-    #[must_use]
     pub fn dir(&self) -> &Path {
         &self.dir
     }
@@ -323,7 +318,6 @@ impl Identity {
 
     /// Whether the directory was repaired. Its promises are then lost, so the node belongs to no
     /// group until it is added under its new incarnation. It must not found a group.
-    #[must_use]
     pub fn is_repaired(&self) -> bool {
         self.is_repaired
     }
@@ -333,13 +327,10 @@ impl Identity {
         self.log_begun || self.has_met_peers()
     }
 
-    /// Whether this directory has recorded any peer.
-    #[must_use]
     pub fn has_met_peers(&self) -> bool {
         !self.is_repaired && !self.peers.is_empty()
     }
 
-    /// The peers that this directory has recorded.
     pub fn met_peers(&self) -> impl Iterator<Item = NodeId> {
         self.peers.keys().copied()
     }

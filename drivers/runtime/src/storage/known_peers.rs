@@ -14,7 +14,6 @@ use synod_io::sync::lock;
 
 use crate::Identity;
 
-/// The peers that this node has met.
 #[derive(Debug)]
 pub(crate) struct KnownPeers {
     dir: PathBuf,

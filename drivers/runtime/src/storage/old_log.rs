@@ -53,7 +53,6 @@ pub(crate) struct Counted {
 }
 
 impl OldLog {
-    /// Queues a read.
     pub(crate) fn ask(&self, request: ReadRequest) {
         self.queue().waiting.push_back(request);
         self.changed.notify_one();

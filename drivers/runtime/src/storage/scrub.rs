@@ -56,7 +56,6 @@ impl Scrub {
         lock(&self.state)
     }
 
-    /// Ends the thread.
     pub(crate) fn close(&self) {
         self.state().is_closed = true;
         self.closed.notify_one();
@@ -85,7 +84,6 @@ struct DamagedSnapshot {
 }
 
 impl ScrubThread {
-    /// The thread's main loop.
     pub(crate) fn run(&self) {
         // The start of the node has verified everything.
         let mut ended = Instant::now();

@@ -28,7 +28,6 @@ enum Contents {
 }
 
 impl SealedFile {
-    /// The file `name` in `dir`, with its copy beside it.
     pub fn new(dir: &Path, name: &str) -> Self {
         Self { path: dir.join(name), copy: dir.join(format!("{name}.copy")) }
     }

@@ -68,7 +68,6 @@ pub(crate) struct Journal {
     handover: Arc<Handover>,
 }
 
-/// The reason why the journal refused a record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Refused {
     /// The log cannot take one of this size: the node must stop.
@@ -97,7 +96,6 @@ impl Journal {
         }
     }
 
-    /// The handover slot for the sync thread.
     pub(crate) fn handover(&self) -> Arc<Handover> {
         self.handover.clone()
     }
@@ -147,7 +145,6 @@ impl Journal {
         self.refused = true;
     }
 
-    /// Bytes of records that are not durable yet.
     pub(crate) fn undurable_bytes(&self) -> usize {
         self.handover.undurable_bytes.load(Ordering::Relaxed)
     }
@@ -246,11 +243,9 @@ impl Handover {
     }
 }
 
-/// A report from the sync thread to the core.
 pub(crate) enum SyncReport {
     /// The disk has no space; the batch waits for some.
     Full,
-    /// A batch is durable.
     Durable(Synced),
     /// A sync failed for this reason, and the node must stop.
     Failed(String),

@@ -80,7 +80,6 @@ impl Volume {
         self.name
     }
 
-    /// The folder.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -198,7 +197,6 @@ impl Volumes {
         Self { dir: dir.to_owned(), all: all.collect() }
     }
 
-    /// All volumes.
     pub fn iter(&self) -> impl Iterator<Item = &Volume> {
         self.all.iter()
     }

@@ -180,7 +180,6 @@ impl Contacts {
         Some(address).filter(|address| !address.is_empty())
     }
 
-    /// Forgets a removed peer.
     pub(crate) fn forget(&self, peer: NodeId) {
         self.lock().remove(&peer);
     }

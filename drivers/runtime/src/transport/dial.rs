@@ -192,7 +192,6 @@ async fn connect_in(
     }
 }
 
-/// The last warning about an unreachable peer.
 struct LastWarning {
     since: Instant,
     last: Option<(String, Instant)>,

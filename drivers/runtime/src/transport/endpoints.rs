@@ -127,7 +127,6 @@ impl Endpoints {
         self
     }
 
-    /// Sets the name resolver.
     pub fn resolver(mut self, resolver: Resolver) -> Self {
         self.resolver = resolver;
         self
@@ -229,13 +228,11 @@ impl Reserved {
         self.address
     }
 
-    /// A second handle of the same socket.
     pub(crate) fn try_clone(&self) -> io::Result<Self> {
         Ok(Self { socket: self.socket.try_clone()?, address: self.address })
     }
 
     /// Starts listening.
-    /// Errors: any error from the socket.
     pub fn listen(self) -> io::Result<TcpListener> {
         // Connections inherit it, and must not hold the address when the node is started again.
         self.socket.set_reuse_address(true)?;

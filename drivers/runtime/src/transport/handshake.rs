@@ -39,7 +39,6 @@ pub(crate) struct Hello {
     pub(crate) purpose: Purpose,
 }
 
-/// The purpose of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Purpose {
     /// Messages, both ways.
@@ -272,7 +271,6 @@ pub(crate) fn check_hello(
     Ok((hello, claim))
 }
 
-/// Answers a hello.
 pub(crate) async fn reply(
     stream: &mut Stream,
     version: PeerVersion,

@@ -26,12 +26,10 @@ pub(crate) struct Keepalive {
 }
 
 impl Keepalive {
-    /// Records that data was received.
     pub(crate) fn received(&self) {
         self.received.store(true, Ordering::Relaxed);
     }
 
-    /// Records that data was sent.
     pub(crate) fn sent(&self) {
         self.sent.store(true, Ordering::Relaxed);
     }

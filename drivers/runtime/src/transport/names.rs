@@ -12,7 +12,6 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::Resolver;
 
-/// Maximum number of addresses tried for one peer.
 const MAX_ADDRESSES: usize = 16;
 
 /// Time to wait for a lookup when an address is already known.

@@ -43,12 +43,11 @@ struct Session {
     version: PeerVersion,
 }
 
-/// The result of queueing a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Sent {
-    /// The message was queued.
-    Queued { bytes: usize },
-    /// The session is not open.
+    Queued {
+        bytes: usize,
+    },
     NoSession,
     /// There is no room; nothing was queued.
     Full,
@@ -141,7 +140,6 @@ impl Outbox {
         true
     }
 
-    /// Wakes the writer.
     pub(crate) fn wake(&self) {
         self.wake.notify_one();
     }
@@ -203,7 +201,6 @@ impl Outbox {
         self.lock().session.map(|session| session.number)
     }
 
-    /// Whether a session is open.
     pub(crate) fn is_open(&self) -> bool {
         self.version().is_some()
     }
@@ -213,7 +210,6 @@ impl Outbox {
         self.lock().session.map(|session| session.version)
     }
 
-    /// Whether nothing waits.
     pub(crate) fn is_empty(&self) -> bool {
         self.lock().bytes() == 0
     }

@@ -20,7 +20,6 @@ use synod_io::sync::lock;
 use super::outbox::Outbox;
 use crate::NodeConfig;
 
-/// Another node.
 pub(crate) struct Peer {
     pub(crate) node: NodeId,
     /// The peer's addresses from the log and the configuration, as `host:port`.
@@ -28,7 +27,6 @@ pub(crate) struct Peer {
     pub(crate) outbox: Arc<Outbox>,
 }
 
-/// All peers.
 pub(crate) struct Peers {
     me: NodeId,
     hints: SmallMap<NodeId, Vec<String>>,
@@ -87,7 +85,6 @@ impl Peers {
         named.or_else(|| self.hints.get(&node).cloned()).unwrap_or_default()
     }
 
-    /// Looks up a peer by its id.
     pub(crate) fn get(&self, node: NodeId) -> Option<Arc<Peer>> {
         self.lock().peers.get(&node).cloned()
     }
@@ -96,7 +93,6 @@ impl Peers {
         self.lock().peers.values().cloned().collect()
     }
 
-    /// Records whether any group has no known leader.
     pub(crate) fn set_leaderless(&self, is_leaderless: bool) {
         self.lock().is_leaderless = is_leaderless;
     }

@@ -111,7 +111,6 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// The reason why a handshake failed.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
     /// The other side refused.

@@ -22,7 +22,6 @@ use crate::compare;
 use crate::core::inbox::{Arrived, Control};
 use crate::founding::links;
 
-/// Bytes read at a time.
 const READ_BYTES: usize = 128 << 10;
 
 /// Bytes that a connection reads or writes before it lets the core run, which shares its thread.
@@ -33,7 +32,6 @@ const TURN_BYTES: usize = 256 << 10;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct SessionPeer {
     pub(crate) peer: NodeId,
-    /// The peer's incarnation.
     pub(crate) incarnation: Incarnation,
     pub(crate) version: PeerVersion,
     /// The peer's process, if the peer has dialled.

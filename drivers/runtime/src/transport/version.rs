@@ -24,12 +24,9 @@ use serde::{Deserialize, Serialize};
 pub struct PeerVersion(pub u16);
 
 impl PeerVersion {
-    /// The oldest that this program speaks.
     pub const OLDEST: Self = Self(14);
-    /// The newest that this program speaks.
     pub const NEWEST: Self = Self(15);
 
-    /// The range of supported versions.
     pub(crate) const SPOKEN: RangeInclusive<Self> = Self::OLDEST..=Self::NEWEST;
 
     /// The number in the handshake of a blob transfer, whose format has never changed.

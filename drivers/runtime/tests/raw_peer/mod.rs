@@ -62,7 +62,6 @@ pub(crate) fn hello(version: u16, cluster: ClusterId, from: u64, to: u64) -> Vec
     hello_of(Incarnation(7), version, cluster, from, to)
 }
 
-/// The hello of a node with this incarnation.
 pub(crate) fn hello_of(
     incarnation: Incarnation,
     version: u16,

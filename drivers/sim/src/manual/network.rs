@@ -25,11 +25,8 @@ use crate::world::World;
 pub struct InFlight<E: Engine> {
     /// The message's number in the [journal](crate::Entry).
     pub id: u64,
-    /// The sender.
     pub from: NodeId,
-    /// The receiver.
     pub to: NodeId,
-    /// The contents.
     pub message: E::Message,
     /// The virtual time at which the message was sent.
     pub sent: Duration,

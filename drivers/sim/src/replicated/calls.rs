@@ -10,16 +10,13 @@ use synod_replica::Answer as Ended;
 
 use crate::Caller;
 
-/// A client's request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Call<Q> {
     /// Replicate and apply this command.
     Write(Bytes),
     /// Answer this query from a state that includes everything committed before the request.
     Read(Q),
-    /// Change the group's membership.
     Change(Vec<Change>),
-    /// Transfer leadership.
     Transfer(Option<NodeId>),
     /// Answer this query from the local state, which may be stale.
     Stale(Q),
@@ -27,16 +24,12 @@ pub enum Call<Q> {
     Ask,
 }
 
-/// The answer to a client's request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer<R, A> {
     /// The outcome of a write, with the state machine's response.
     Written(Outcome<R>),
-    /// The outcome of a read.
     Read(Outcome<A>),
-    /// The outcome of a membership change.
     Changed(Outcome<()>),
-    /// The outcome of a leadership transfer.
     Transferred(Outcome<()>),
     /// The result of a stale read.
     Stale {
@@ -44,16 +37,11 @@ pub enum Answer<R, A> {
         start_count: u32,
         /// The last entry in that state.
         applied: Index,
-        /// The query's result.
         answer: A,
     },
-    /// A node's report of its status.
     Status {
-        /// The node's role.
         role: Role,
-        /// The leader, if known.
         leader: Option<NodeId>,
-        /// The node's epoch.
         epoch: Epoch,
         /// The members, as far as it knows.
         members: Arc<Membership>,

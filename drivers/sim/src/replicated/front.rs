@@ -14,15 +14,12 @@ use crate::{App, AppContext, Caller, Rng};
 /// The server in front of interactive duties with inputs `I` and outputs `O`. It translates the
 /// calls of clients into inputs, and outputs into answers. Each node has one, which a crash destroys.
 pub trait Front<I, O>: Default {
-    /// A client's request.
     type Call;
     /// A message to a client.
     type Answer;
 
-    /// Handles a client's request.
     fn call(&mut self, port: &mut Port<'_, I, Self::Answer>, caller: Caller, call: Self::Call);
 
-    /// Handles an output of the duties.
     fn output(&mut self, port: &mut Port<'_, I, Self::Answer>, output: O);
 
     /// Called when a run of the duties has started on this node.
@@ -35,7 +32,6 @@ pub trait Front<I, O>: Default {
         let _ = port;
     }
 
-    /// Called when the group's membership has changed.
     fn members_changed(&mut self, port: &mut Port<'_, I, Self::Answer>) {
         let _ = port;
     }
@@ -92,21 +88,15 @@ impl<I, A> Port<'_, I, A> {
     }
 }
 
-/// A client's request to a [`Fronted`] replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FrontedCall<Q, C> {
-    /// A request to the replica.
     Replica(Call<Q>),
-    /// A request to the front.
     Front(C),
 }
 
-/// A message from a [`Fronted`] replica to a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FrontedAnswer<R, A, F> {
-    /// An answer from the replica.
     Replica(Answer<R, A>),
-    /// A message from the front.
     Front(F),
 }
 
@@ -129,7 +119,6 @@ pub struct Fronted<S: StateMachine, D: InteractiveDuties<S>, F> {
 }
 
 impl<S: StateMachine, D: InteractiveDuties<S>, F> Fronted<S, D, F> {
-    /// The replica that runs the state machine and the duties.
     pub fn replica(&self) -> &Replica<S, D> {
         &self.replica
     }

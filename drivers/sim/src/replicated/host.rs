@@ -10,7 +10,6 @@ use super::{Answer, Log};
 use crate::{App, AppContext, Caller, Pieces, Rng};
 
 /// The [`AppContext`] of an app above a replicated log.
-#[expect(missing_docs, reason = "the methods of `AppContext`, and the inputs that it submits")]
 pub trait Host {
     fn node(&self) -> NodeId;
     fn start_count(&self) -> u32;

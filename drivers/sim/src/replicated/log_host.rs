@@ -39,7 +39,6 @@ impl<S: StateMachine, D: Duties<S>, C> LogHost<S, D, C> {
         }
     }
 
-    /// Whether this node leads its group.
     pub fn leads(&self) -> bool {
         self.leadership.role == Role::Leader
     }

@@ -17,7 +17,6 @@ const PROXY_HEADERS: [&str; 7] = [
     "x-real-ip",
 ];
 
-/// The place from which a caller comes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Source {
     /// A process of this machine, with this uid.

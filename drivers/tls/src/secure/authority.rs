@@ -36,7 +36,6 @@ pub const REVOKED: &str = "revoked.pem";
 const KEY: &str = "ca.key";
 const ISSUED: &str = "issued";
 
-/// The subject of a certificate.
 #[derive(Clone, Copy, Debug)]
 pub enum Subject<'a> {
     /// A node that clients reach by these names and addresses.
@@ -45,14 +44,11 @@ pub enum Subject<'a> {
     User,
 }
 
-/// A certificate that was issued.
 #[derive(Clone, Debug)]
 pub struct Issued {
     /// The base name of its files.
     pub name: String,
-    /// The certificate's fields.
     pub certificate: Certificate,
-    /// Whether the certificate is on the revocation list.
     pub is_revoked: bool,
 }
 
@@ -88,7 +84,6 @@ impl Authority {
         Ok(authority)
     }
 
-    /// Opens the authority in `dir`.
     pub fn open(dir: &Path) -> Result<Self, ErrorMessage> {
         let (path, key_path) = (dir.join(CA), dir.join(KEY));
         if !key_path.exists() {

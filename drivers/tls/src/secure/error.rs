@@ -8,13 +8,10 @@ use synod_error::ErrorMessage;
 use super::explain;
 use crate::NODE;
 
-/// A failure to load or to issue certificates.
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
 pub(super) enum Error {
-    /// The file cannot be read, for the system's reason.
     #[error("cannot read {0}: {1}")]
     Read(PathBuf, ErrorMessage),
-    /// The file cannot be written, for the system's reason.
     #[error("cannot write {0}: {1}")]
     Write(PathBuf, ErrorMessage),
     /// The file's contents cannot be used.

@@ -44,19 +44,14 @@ impl Key {
         Ok(Self(KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(Error::from)?))
     }
 
-    /// Parses the contents of the file at `path`.
     pub fn parse(path: &Path, pem: &str) -> io::Result<Self> {
         Ok(Self(KeyPair::from_pem(pem).map_err(|_| Defect::UnsupportedKey.of(path))?))
     }
 
-    /// The key as PEM.
-    #[must_use]
     pub fn pem(&self) -> String {
         self.0.serialize_pem()
     }
 
-    /// The public key.
-    #[must_use]
     pub fn public(&self) -> String {
         hex::encode(self.0.subject_public_key_info())
     }
@@ -86,13 +81,11 @@ impl PublicKeyData for PublicKey {
 }
 
 /// Whether a certificate can be issued for this public key.
-#[must_use]
 pub fn is_public_key(text: &str) -> bool {
     PublicKey::parse(text).is_some()
 }
 
 /// Whether a certificate can name this host, address or wildcard.
-#[must_use]
 pub fn is_host(host: &str) -> bool {
     ServerName::try_from(host.strip_prefix("*.").unwrap_or(host)).is_ok()
 }
@@ -123,7 +116,6 @@ impl Signer {
         Ok(params.self_signed(&key.0).map_err(Error::from)?.pem())
     }
 
-    /// The authority with this certificate and its key.
     pub fn new(certificate: &str, key: Key) -> io::Result<Self> {
         Ok(Self::of(describe_first(certificate)?, key)?)
     }
@@ -177,13 +169,11 @@ impl Signer {
     }
 }
 
-/// The first certificate in a PEM text.
 pub fn first_certificate(pem: &str) -> io::Result<Certificate> {
     Ok(describe_first(pem)?)
 }
 
 /// The name of the authority that has issued the first certificate in a PEM text.
-#[must_use]
 pub fn issuer_name(pem: &str) -> Option<String> {
     let chain: Vec<CertificateDer<'_>> = all(Path::new(""), pem.as_bytes(), "").ok()?;
     der::issuer_name(&chain[0])

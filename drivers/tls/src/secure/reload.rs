@@ -127,7 +127,6 @@ impl Tls {
     }
 
     /// The reason why a file is not in use as it is now.
-    #[must_use]
     pub fn rejection(&self) -> Option<io::Error> {
         self.current().rejection.clone().map(Into::into)
     }

@@ -46,7 +46,6 @@ struct Content {
     unsynced: BTreeMap<usize, Vec<Vec<u8>>>,
 }
 
-/// The kind of a crash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Crash {
     /// The process is killed. The operating system keeps all written data.
@@ -75,7 +74,6 @@ impl FaultyDisk {
         Self { state: Arc::new(Mutex::new(state)), generation: 0 }
     }
 
-    /// The disk as a `Disk` trait object.
     pub(crate) fn shared(&self) -> Arc<dyn Disk> {
         Arc::new(self.clone())
     }
@@ -107,7 +105,6 @@ impl FaultyDisk {
         self.state().fuse.unwrap_or(u64::MAX)
     }
 
-    /// Whether the process has died.
     pub(crate) fn died(&self) -> bool {
         self.state().fuse == Some(0)
     }

@@ -10,7 +10,6 @@ use crate::system::System;
 
 /// The methods without a comment are those of [`Sim`](synod_sim::Sim).
 pub(super) trait Controls: Cluster {
-    /// The value of [`System::NEEDS_ORDER`].
     fn needs_order(&self) -> bool;
     /// Fires the timer at this position of [`Cluster::timers`].
     fn fire(&mut self, node: NodeId, position: usize);

@@ -9,7 +9,6 @@ use crate::words::{Links, node, nodes, number, position, time};
 
 impl Control {
     /// Parses a command. An unknown name is taken for an action of the system.
-    /// The error is a message for the user.
     pub fn parse(name: &str, words: &[&str]) -> Result<Self, String> {
         Ok(match (name, words) {
             ("deliver", _) => Self::Messages(Verb::Deliver, selection(words)?),

@@ -21,19 +21,16 @@ pub enum LogAction {
     },
     /// Submits requests in one batch. Each comes with its description.
     Ask(Vec<(String, Request)>),
-    /// Cancels a request.
     Cancel(Token),
     /// Finishes the snapshot that the node has asked for.
     Snapshot,
 }
 
 impl LogAction {
-    /// The names of the commands.
     pub const NAMES: &[&str] =
         &["join", "given", "propose", "read", "change", "transfer", "cancel", "snapshot"];
 
     /// Parses a command into its node and its action.
-    /// The error is a message for the user.
     pub fn parse(name: &str, words: &[&str]) -> Result<(NodeId, Self), String> {
         let ask = |text: String, request| Self::Ask(vec![(text, request)]);
         let action = match (name, words) {

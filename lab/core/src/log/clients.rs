@@ -23,7 +23,6 @@ pub const WRITES_SURVIVE: (&str, &str) = (
     "No node applies another entry in the place of a write that a client saw succeed.",
 );
 
-/// The number of requests whose outcome is shown.
 const SHOWN_REQUESTS: usize = 10;
 
 /// A write's place in the log, and its value.

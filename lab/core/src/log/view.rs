@@ -3,7 +3,6 @@
 use serde_json::{Map, Value, json};
 use synod_consensus::{Batch, Details, Epoch, Payload, Scripted, Status};
 
-/// Limit on the characters of a command that is shown.
 const MAX_SHOWN_CHARS: usize = 40;
 
 /// Describes a node, with its last `count` entries.

@@ -20,7 +20,6 @@ const RECENT_STEPS: usize = 100;
 const MAX_OLDER_LINES: usize = 100;
 /// Limit on the events in a state.
 const MAX_EVENTS: usize = 400;
-/// Limit on the length of an event's text, in characters.
 const MAX_TEXT_CHARS: usize = 300;
 
 #[derive(Default)]

@@ -16,7 +16,6 @@ pub(super) trait Dialect<L: Scripted>: Default {
         Ok(setup.rules())
     }
 
-    /// The contents of a message.
     fn text(message: &L::Message) -> String {
         message.to_string()
     }

@@ -16,7 +16,6 @@ use synod_kv_core::message::{Answer, Command, Query, Rejected, Response, Session
 use super::message::{Call, Message, Reply};
 use super::node::{CLIENTS, Config, Context, Event, Log, SERVERS, Timer};
 
-/// The number of entries that a view shows.
 const SHOWN_ENTRIES: usize = 40;
 
 #[derive(Clone)]

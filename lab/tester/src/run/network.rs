@@ -24,7 +24,6 @@ pub(super) struct Network {
 }
 
 impl Network {
-    /// The number that the next message gets.
     pub(super) fn next_id(&self) -> usize {
         self.sent + 1
     }

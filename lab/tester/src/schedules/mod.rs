@@ -41,7 +41,6 @@ pub(crate) struct Schedule {
     pub(crate) script: fn(&mut Director<'_, '_>) -> Result<(), Stop>,
 }
 
-/// Finds the schedule of a plan.
 pub(crate) fn named(name: &str) -> Option<&'static Schedule> {
     let of_exercises = crate::exercises::EXERCISES.iter().flat_map(|each| each.rules.schedules);
     let mut all = of_exercises.copied().flatten().copied().chain([&TIMEOUTS]);

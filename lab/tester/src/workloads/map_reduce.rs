@@ -63,7 +63,6 @@ pub(crate) struct MapReduce {
     crashed: Vec<Phase>,
 }
 
-/// The request for a job.
 pub(crate) fn job(number: u64, maps: u64, reduces: u64) -> Value {
     let names = |kind, count| (0..count).map(move |index| format!("job{number}/{kind}{index}"));
     let inputs: Vec<_> = names("in", maps).collect();
@@ -163,7 +162,6 @@ impl MapReduce {
         !self.in_flight.contains_key(&request.id)
     }
 
-    /// Returns the service's reply to a request.
     pub(crate) fn serve(&mut self, step: usize, request: &Message) -> Value {
         self.in_flight.remove(&request.id);
         if let Some(attempt) = self.attempts.iter_mut().rfind(|each| each.message == request.id) {

@@ -92,7 +92,6 @@ pub(crate) trait Workload: Any {
         Ok(())
     }
 
-    /// Notes that a node has crashed.
     fn crashed(&mut self, _node: usize) {}
 
     /// Returns the request that a client sends right after this successful operation.

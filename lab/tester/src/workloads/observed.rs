@@ -7,10 +7,8 @@ use crate::problem::Problem;
 
 #[derive(Clone, Copy)]
 pub(crate) enum Observed<'a> {
-    /// A node has sent a message.
     Sent(&'a Message),
     Delivered(&'a Message),
-    /// A node in virtual time has stored a value.
     Stored {
         node: usize,
         key: &'a str,

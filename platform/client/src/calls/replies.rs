@@ -53,7 +53,6 @@ pub(super) struct Low {
 }
 
 impl CallState {
-    /// Handles the reply to one request.
     pub(crate) fn on_reply(&mut self, reply: Reply, now: Instant) -> Next {
         let Some(Sent { what, .. }) = self.in_flight.take(reply.id) else { return Next::GoOn };
         match (what, reply.outcome) {

@@ -116,7 +116,6 @@ impl LimitSettings {
         self.max_rejoin_attempts() > 0
     }
 
-    /// The value of `max_connections`, if it is set.
     pub fn configured_max_connections(&self) -> Option<u32> {
         self.max_connections
     }

@@ -12,10 +12,8 @@ use toml_edit::{DocumentMut, TomlError};
 
 use super::{Node, Profile};
 
-/// Tables by the name of their service.
 pub(super) type Tables = BTreeMap<String, Table>;
 
-/// The type of a service's table.
 #[derive(Clone, Copy, Debug)]
 pub struct TableType {
     // Both get a document with only this table, so that errors have the line or the full key.

@@ -41,12 +41,10 @@ impl Process {
         Ok(process)
     }
 
-    /// The process id.
     pub fn pid(&self) -> u32 {
         lock(&self.0).child.id()
     }
 
-    /// The exit status, once the process has exited.
     pub fn status(&self) -> Option<ExitStatus> {
         lock(&self.0).child.try_wait().ok().flatten()
     }

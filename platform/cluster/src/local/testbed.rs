@@ -147,7 +147,6 @@ impl Testbed {
         })
     }
 
-    /// The ids of all nodes.
     pub fn nodes(&self) -> impl Iterator<Item = u64> {
         self.described.nodes.iter().map(|member| member.id)
     }
@@ -158,12 +157,10 @@ impl Testbed {
         member.expect("the node belongs to this cluster")
     }
 
-    /// The cluster's directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// The path of `cluster.toml`.
     pub fn cluster_file(&self) -> PathBuf {
         self.dir.join(CLUSTER_FILE)
     }
@@ -173,7 +170,6 @@ impl Testbed {
         layout::node_file(&self.dir, node)
     }
 
-    /// The path of a node's log.
     pub fn log(&self, node: u64) -> PathBuf {
         layout::log_file(&self.dir, node)
     }
@@ -208,7 +204,6 @@ impl Testbed {
         lock(&self.processes).get(&node).cloned()
     }
 
-    /// The process id of a running node.
     pub fn pid(&self, node: u64) -> Option<u32> {
         self.process(node).map(|process| process.pid())
     }

@@ -45,7 +45,6 @@ const MAX_TIME_MS: u64 = 253_402_300_799_000;
 pub struct Manifest {
     /// The cluster, in hexadecimal digits.
     pub cluster: String,
-    /// The node that the backup was taken from.
     pub node: u64,
     /// The time of the backup by that node's clock, in milliseconds since 1970.
     pub taken_ms: u64,
@@ -74,7 +73,6 @@ pub struct Manifest {
     pub incarnations: BTreeSet<String>,
 }
 
-/// The configuration of one node.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct NodeSettings {
@@ -90,7 +88,6 @@ pub struct NodeSettings {
 /// A service in a backup.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Held {
-    /// The service's name.
     pub name: String,
     /// The last log entry that the saved state includes.
     pub index: u64,
@@ -103,7 +100,6 @@ pub struct Held {
 /// A service whose data lies outside its log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LeftOut {
-    /// The service's name.
     pub name: String,
     /// Advice on how to save it instead.
     pub instead: String,
@@ -113,7 +109,6 @@ pub struct LeftOut {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Missing {
-    /// The service that it belongs to.
     pub service: String,
     /// The file or keyspace.
     pub name: String,
@@ -122,7 +117,6 @@ pub struct Missing {
 }
 
 impl Missing {
-    /// The item `name` of `service`.
     pub fn new(service: &str, name: &str, why: &str) -> Self {
         Self { service: service.into(), name: name.into(), why: why.into() }
     }
@@ -145,7 +139,6 @@ impl Encoder {
         self.frame(CHUNK, service, chunk)
     }
 
-    /// The frame that marks an item as missing.
     pub fn missing(&mut self, missing: &Missing) -> Vec<u8> {
         self.frame(MISSING, 0, &serde_json::to_vec(missing).expect("three strings are JSON"))
     }
@@ -210,7 +203,6 @@ impl Decoder {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// The number of bytes fed so far.
     pub fn size_bytes(&self) -> u64 {
         self.size
     }

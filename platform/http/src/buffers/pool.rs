@@ -31,7 +31,6 @@ pub(super) const STALL_TICKS: u32 = 50;
 /// Ticks for which the first reservation in a queue waits for connections that do make progress.
 pub(super) const STARVED_TICKS: u32 = 600;
 
-/// The buffers of a node.
 #[derive(Debug, Default)]
 pub(crate) struct BufferPool {
     budget: Budget,

@@ -20,7 +20,6 @@ pub(super) struct Anonymous {
     is_enforced: bool,
 }
 
-/// The reason why an anonymous caller lacks a right.
 pub(super) enum Obstacle {
     /// The node serves no strangers.
     Closed,

@@ -36,7 +36,6 @@ impl Guarded {
 }
 
 impl Security {
-    /// The node's rule for callers without a proof.
     pub fn plain_access(&self) -> &PlainAccess {
         self.plain_access.get_or_init(PlainAccess::current)
     }

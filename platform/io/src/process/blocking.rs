@@ -43,14 +43,12 @@ pub struct BlockingGroup {
 
 impl BlockingGroup {
     /// Starts `command` as the leader of a new process group.
-    /// Fails if the process cannot be started.
     pub fn spawn(command: &mut Command) -> io::Result<Self> {
         #[cfg(unix)]
         command.process_group(0);
         Ok(Self { leader: command.spawn()?, is_reaped: false })
     }
 
-    /// The leader's process id.
     pub fn pid(&self) -> u32 {
         self.leader.id()
     }
@@ -80,7 +78,6 @@ impl BlockingGroup {
     }
 
     /// Kills the group and reaps the leader. A leader that had already exited keeps its own status.
-    /// Fails if waiting fails.
     pub fn kill(&mut self) -> io::Result<ExitStatus> {
         #[cfg(unix)]
         self.signal(Signal::KILL);

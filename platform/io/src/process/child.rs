@@ -22,7 +22,6 @@ pub struct Child {
 
 impl Child {
     /// Starts `command` in a new process group. Signals go to this process only.
-    /// Fails if the process cannot be started.
     pub fn spawn(command: &mut Command) -> io::Result<Self> {
         let process = command.process_group(0).spawn()?;
         let pid = process.id().expect("a new child has not been reaped");
@@ -32,7 +31,6 @@ impl Child {
     /// Like [`Child::spawn`], but signals also reach the descendants in the process group, even
     /// after the child has exited. Drop the value soon after that exit: the id of an empty group
     /// can be reused.
-    /// Fails if the process cannot be started.
     pub fn spawn_group(command: &mut Command) -> io::Result<Self> {
         let mut child = Self::spawn(command)?;
         child.signals_group = true;
@@ -128,7 +126,6 @@ impl Monitor {
         self.0.pid
     }
 
-    /// The exit status, if the process has exited.
     pub fn status(&self) -> Option<ExitStatus> {
         *self.0.status.borrow()
     }

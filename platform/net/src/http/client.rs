@@ -30,7 +30,6 @@ pub struct Timeouts {
 impl Timeouts {
     /// `connect` limits opening a connection, including TLS. `response` limits the time from the
     /// start of a request to the head of its response, and then each wait for more of the body.
-    #[must_use]
     pub const fn new(connect: Duration, response: Duration) -> Self {
         Self { connect, response, idle: Duration::ZERO }
     }
@@ -40,7 +39,6 @@ impl Timeouts {
     ///
     /// By default each request opens a connection. That is slower, but a dead host then always
     /// gives [`Outcome::NotSent`], where a reused connection gives [`Outcome::Unknown`].
-    #[must_use]
     pub const fn keep_idle(self, idle: Duration) -> Self {
         Self { idle, ..self }
     }
@@ -61,7 +59,6 @@ pub struct Client {
 impl Client {
     /// Creates a client with the TLS settings and the credential of `connector`. Pass
     /// `Connector::current()` for nodes, and `Connector::default()` for plain HTTP.
-    #[must_use]
     pub fn new(connector: Connector, timeouts: Timeouts) -> Self {
         let authorization = connector.credential().map(|credential| {
             let mut value = HeaderValue::try_from(credential.to_header())

@@ -17,13 +17,10 @@ pub struct Request {
 }
 
 impl Request {
-    /// Any request.
-    #[must_use]
     pub fn new(method: Method, path: String, headers: HeaderMap, body: Bytes) -> Self {
         Self { method, path, headers, body }
     }
 
-    /// A `GET` request.
     pub fn get(path: impl Into<String>) -> Self {
         Self { method: Method::GET, ..Self::post(path, Bytes::new()) }
     }
@@ -34,7 +31,6 @@ impl Request {
         Self { method: Method::POST, path, headers: HeaderMap::new(), body }
     }
 
-    /// A `POST` request whose body is JSON text.
     pub fn post_json(path: impl Into<String>, body: impl Into<Bytes>) -> Self {
         Self::post(path, body).header(CONTENT_TYPE, "application/json")
     }
@@ -43,14 +39,12 @@ impl Request {
     ///
     /// # Panics
     /// If `value` is not visible ASCII.
-    #[must_use]
     pub fn header(mut self, name: HeaderName, value: &'static str) -> Self {
         self.headers.insert(name, HeaderValue::from_static(value));
         self
     }
 
     /// Asks the server to switch to `protocol`. See [`Response::upgrade`](super::Response::upgrade).
-    #[must_use]
     pub fn upgrade(self, protocol: &'static str) -> Self {
         self.header(CONNECTION, "upgrade").header(UPGRADE, protocol)
     }

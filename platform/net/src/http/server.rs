@@ -37,7 +37,6 @@ const BACKGROUND_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The settings of a server's connections, for a server that manages its connections itself. A
 /// connection is closed if no request head arrives within `idle_timeout`.
-#[must_use]
 pub fn connection_builder(idle_timeout: Option<Duration>) -> http1::Builder {
     let mut builder = http1::Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(idle_timeout);
@@ -113,11 +112,9 @@ fn forbidden(why: String) -> Response<String> {
 /// A response of a [`BackgroundServer`].
 #[derive(Clone, Debug)]
 pub struct Page {
-    /// The status code.
     pub status: StatusCode,
     /// The value of `Content-Type`, in visible ASCII.
     pub content_type: &'static str,
-    /// The body.
     pub body: String,
 }
 
@@ -172,7 +169,6 @@ impl BackgroundServer {
     }
 
     /// The bound address, with the actual port if port 0 was requested.
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }

@@ -126,7 +126,6 @@ fn checked(code: libc::c_int) -> io::Result<()> {
     if code == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// The size of a page of memory.
 #[expect(unsafe_code, reason = "std has no call for the page size")]
 pub fn page_bytes() -> u64 {
     // SAFETY: the call takes no pointer.

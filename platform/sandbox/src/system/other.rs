@@ -1,7 +1,5 @@
 //! The implementation for other systems: every call fails.
 
-#![expect(missing_docs, reason = "the implementation for Linux documents each call")]
-
 use std::ffi::{CStr, CString};
 use std::fs::File;
 use std::io::{self, ErrorKind::Unsupported};

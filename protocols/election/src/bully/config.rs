@@ -9,7 +9,6 @@ use crate::Candidates;
 /// The candidates and the timeouts. All nodes use the same values, apart from `node`.
 #[derive(Clone, Debug)]
 pub struct Config<R = Sound> {
-    /// This node.
     pub node: NodeId,
     /// All nodes, including this one.
     pub candidates: Candidates,

@@ -27,21 +27,13 @@ pub enum Message {
     },
     /// Announces a leader. A new leader sends it to all lower nodes, and a sitting leader to any
     /// node that has missed it.
-    Coordinator {
-        /// The leader's epoch.
-        epoch: Epoch,
-    },
+    Coordinator { epoch: Epoch },
     /// Sent periodically by the leader to all others. Also informs nodes that missed the
     /// announcement.
-    Heartbeat {
-        /// The leader's epoch.
-        epoch: Epoch,
-    },
+    Heartbeat { epoch: Epoch },
 }
 
 impl Message {
-    /// The epoch that the message carries.
-    #[must_use]
     pub const fn epoch(self) -> Epoch {
         match self {
             Self::Election { known } | Self::Ok { known } => known,

@@ -7,7 +7,6 @@ use synod_consensus::Epoch;
 
 use crate::Leadership;
 
-/// A node's role in the election.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize)]
 #[serde(tag = "role", rename_all = "lowercase")]
 pub enum Role {
@@ -15,16 +14,12 @@ pub enum Role {
     Asking,
     /// Waits for a live higher node to announce itself.
     Yielding,
-    /// Follows a leader.
     Following(Leadership),
-    /// This node is the leader.
     Leading(Leadership),
 }
 
-/// A node's election state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub struct View {
-    /// The node's role.
     #[serde(flatten)]
     pub role: Role,
     /// The highest epoch that the node knows of.

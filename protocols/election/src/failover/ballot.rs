@@ -23,7 +23,6 @@ pub(super) struct Ballot {
 }
 
 impl Ballot {
-    /// Whether the candidate gets the vote.
     pub(super) fn is_granted(&self, rules: impl Rules) -> bool {
         (self.is_voter || !rules.primaries_vote())
             && (self.round > self.last_round || !rules.one_vote_per_epoch())
@@ -32,7 +31,6 @@ impl Ballot {
     }
 }
 
-/// Whether these votes elect a candidate.
 pub(super) fn is_elected(voters: &Voters, votes: &SmallSet<NodeId>, rules: impl Rules) -> bool {
     let is_majority = if rules.primaries_vote() {
         voters.is_quorum(|voter| votes.contains(&voter))

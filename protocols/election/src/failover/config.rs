@@ -12,13 +12,11 @@ use crate::{Candidates, Leadership};
 /// The shard layout and the timeouts. All nodes use the same values, apart from `node`.
 #[derive(Clone, Debug)]
 pub struct Config<R = Sound> {
-    /// This node.
     pub node: NodeId,
     /// All nodes, grouped by shard.
     pub shards: Arc<[Shard]>,
     /// All nodes, ordered by id.
     pub candidates: Candidates,
-    /// Interval between heartbeats.
     pub heartbeat_ms: u64,
     /// Time without a heartbeat after which a node is suspected (`cluster-node-timeout`).
     pub timeout_ms: u64,

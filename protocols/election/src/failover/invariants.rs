@@ -30,8 +30,6 @@ pub struct Safety {
 }
 
 impl Safety {
-    /// Creates a checker for a cluster with this configuration.
-    #[must_use]
     pub fn new<R>(config: &Config<R>) -> Self {
         Self {
             shards: config.shards.clone(),

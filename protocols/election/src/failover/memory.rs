@@ -26,7 +26,6 @@ pub struct Memory {
 }
 
 impl Memory {
-    /// The initial state of a node.
     pub(crate) fn first<R>(config: &Config<R>) -> Self {
         Self { leaderships: config.first_leaderships(), voted: Epoch(0), stopped: None }
     }

@@ -34,7 +34,6 @@ pub enum Cause {
     Force,
 }
 
-/// A message between nodes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Message {
     /// A liveness signal. Primaries send it to all nodes, replicas to all except the replicas of
@@ -58,14 +57,10 @@ pub enum Message {
         epoch: Epoch,
         /// The leader that the replica would replace.
         leadership: Leadership,
-        /// The reason for the failover.
         cause: Cause,
     },
     /// A granted vote (`FAILOVER_AUTH_ACK`).
-    AuthAck {
-        /// The epoch that the vote is for.
-        epoch: Epoch,
-    },
+    AuthAck { epoch: Epoch },
     /// A replica's request that its primary stop, so that the replica can take over (`MFSTART`).
     HandOver,
     /// The primary's confirmation to that replica that it has stopped.

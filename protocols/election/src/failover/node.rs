@@ -111,25 +111,21 @@ impl<R: Rules> Elects for Failover<R> {
 
 impl<R: Rules> Failover<R> {
     /// The current or last known leader of each shard, in configuration order.
-    #[must_use]
     pub fn leaderships(&self) -> &[Leadership] {
         &self.memory.leaderships
     }
 
     /// The epoch of this node's last vote, if it has voted.
-    #[must_use]
     pub fn last_vote(&self) -> Option<Epoch> {
         Some(self.memory.voted).filter(|epoch| *epoch > Epoch(0))
     }
 
     /// The other primaries that this node suspects (`PFAIL`).
-    #[must_use]
     pub fn suspected(&self) -> Vec<NodeId> {
         self.other_primaries().filter(|primary| self.misses(*primary)).collect()
     }
 
     /// The other primaries that this node knows a majority to suspect (`FAIL`).
-    #[must_use]
     pub fn failed(&self) -> Vec<NodeId> {
         self.other_primaries().filter(|primary| self.has_failed(*primary)).collect()
     }

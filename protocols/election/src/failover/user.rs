@@ -36,10 +36,8 @@ pub enum Event {
     Leaderless,
 }
 
-/// The timers of a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
-    /// The next heartbeat is due.
     Heartbeat,
     /// No heartbeat arrived from this peer within the timeout.
     Silence(NodeId),

@@ -9,7 +9,6 @@ use synod_engine::{NodeId, SmallSet};
 use super::Progress;
 use crate::Leadership;
 
-/// A node's role in its shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize)]
 #[serde(tag = "role", rename_all = "lowercase")]
 pub enum Role {
@@ -42,10 +41,8 @@ pub enum Role {
     },
 }
 
-/// A node's role and data.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize)]
 pub struct View {
-    /// The node's role.
     #[serde(flatten)]
     pub role: Role,
     /// The current or last leader of the node's shard.

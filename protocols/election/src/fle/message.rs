@@ -16,7 +16,6 @@ use super::{Round, State, Vote};
 /// looking node.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Notification {
-    /// The sender's state.
     pub state: State,
     /// The round in which the sender votes or, if it has stopped looking, in which its leader was
     /// elected.

@@ -82,8 +82,6 @@ impl<R: Rules> Engine for Fle<R> {
 }
 
 impl<R: Rules> Fle<R> {
-    /// This node's state.
-    #[must_use]
     pub fn state(&self) -> State {
         match &self.role {
             Role::Idle | Role::Looking(_) => State::Looking,
@@ -92,7 +90,6 @@ impl<R: Rules> Fle<R> {
     }
 
     /// The leader, as far as this node knows. `None` while it looks.
-    #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
         match &self.role {
             Role::Idle | Role::Looking(_) => None,
@@ -102,7 +99,6 @@ impl<R: Rules> Fle<R> {
 
     /// The node's current vote, or the vote that elected its leader. `None` while it looks without
     /// a vote.
-    #[must_use]
     pub fn vote(&self) -> Option<Vote> {
         match &self.role {
             Role::Idle => None,
@@ -112,13 +108,11 @@ impl<R: Rules> Fle<R> {
     }
 
     /// Whether the leader was found only by a quorum of votes, without confirmation that it leads.
-    #[must_use]
     pub fn is_polled(&self) -> bool {
         matches!(&self.role, Role::Settled(Settled { found: Found::Polled, .. }))
     }
 
     /// The round in which this node votes, or in which its leader was elected.
-    #[must_use]
     pub fn round(&self) -> Round {
         self.role.round()
     }

@@ -27,12 +27,10 @@ pub enum Request {
     Settle {
         /// The leader to report.
         leader: NodeId,
-        /// The leader's epoch.
         epoch: u32,
     },
 }
 
-/// An event for the local user.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Event {
     /// The node has found a leader. The result is a suggestion: other nodes may have chosen another
@@ -48,7 +46,6 @@ pub enum Event {
     },
 }
 
-/// The timers of a node that looks.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
     /// A quorum has voted alike: no better vote came in the meantime.

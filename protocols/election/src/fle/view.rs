@@ -10,10 +10,8 @@ use super::node::Fle;
 use super::role::Role;
 use super::{Round, Rules, State, Vote};
 
-/// A node's state and vote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub struct View {
-    /// The node's state.
     pub state: State,
     /// The round in which the node votes, or in which its leader was elected; 0 if it never looked.
     pub round: Round,

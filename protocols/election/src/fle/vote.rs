@@ -21,7 +21,6 @@ pub struct Vote {
 
 impl Vote {
     /// The candidate's epoch and zxid, which measure how recent its history is.
-    #[must_use]
     pub const fn standing(&self) -> (u32, Zxid) {
         (self.epoch, self.zxid)
     }
@@ -41,14 +40,12 @@ impl Round {
     }
 }
 
-/// A node's state in the election.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum State {
     /// Does not know the leader.
     Looking,
     /// A voter that follows a leader.
     Following,
-    /// The leader.
     Leading,
     /// A non-voter that knows the leader.
     Observing,

@@ -10,7 +10,6 @@ use crate::Candidates;
 /// `node`.
 #[derive(Clone, Debug)]
 pub struct Config<R = Sound> {
-    /// This node.
     pub node: NodeId,
     /// All nodes, including this one.
     pub candidates: Candidates,
@@ -60,7 +59,6 @@ impl<R> Config<R> {
     }
 
     /// Sets the round interval, and derives matching timeouts.
-    #[must_use]
     pub fn at_rounds_of(self, round_ms: u64) -> Self {
         // Push alone reaches all n nodes after about log2 n + ln n rounds, and rarely needs 50 %
         // more.

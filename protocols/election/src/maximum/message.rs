@@ -25,7 +25,6 @@ pub struct Claim {
 }
 
 impl Claim {
-    /// Whether this claim supersedes `other`.
     pub(crate) fn beats(&self, other: &Self) -> bool {
         (self.node, self.beat) > (other.node, other.beat)
     }

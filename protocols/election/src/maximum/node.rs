@@ -26,10 +26,8 @@ pub struct Maximum<R = Sound> {
     leadership: Option<Leadership>,
 }
 
-/// The timers of a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
-    /// The next gossip round is due.
     Round,
     /// No higher claim arrived within the settle time, or the best claim has expired.
     Patience,

@@ -7,7 +7,6 @@ use serde::Serialize;
 use super::Claim;
 use crate::Leadership;
 
-/// A node's election state.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize)]
 pub struct View {
     /// The highest claim.

@@ -11,7 +11,6 @@ use crate::Candidates;
 /// `node`.
 #[derive(Clone, Debug)]
 pub struct Config<R = Sound> {
-    /// This node.
     pub node: NodeId,
     /// All nodes, including this one.
     pub candidates: Candidates,
@@ -32,7 +31,6 @@ pub struct Config<R = Sound> {
     pub rules: R,
 }
 
-/// The ring election algorithm.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Variant {
     /// A token is stopped by a higher id: few messages.

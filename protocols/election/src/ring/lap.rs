@@ -8,7 +8,6 @@ use super::{Config, Variant};
 /// The latest round that a node took part in.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Lap {
-    /// The round's number.
     pub(crate) round: Epoch,
     /// The candidates whose tokens this node has sent, including itself. No token is sent twice, so
     /// a dead node's token does not circulate forever.

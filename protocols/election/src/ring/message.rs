@@ -19,7 +19,6 @@ pub enum Token {
         /// The round: higher than the epoch of the previous leader, and lower than that of the
         /// next.
         round: Epoch,
-        /// The candidate.
         node: NodeId,
     },
     /// The announcement of a leader.
@@ -43,7 +42,6 @@ pub enum Message {
 
 impl Token {
     /// The token's round or epoch. A token with a higher number supersedes one with a lower number.
-    #[must_use]
     pub const fn number(self) -> Epoch {
         match self {
             Self::Candidate { round, .. } => round,

@@ -26,7 +26,6 @@ pub struct Ring<R = Sound> {
     passing: Passing,
 }
 
-/// The timers of a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
     /// The current role's timeout. For a leader, the next heartbeat is due.

@@ -8,7 +8,6 @@ use synod_engine::NodeId;
 
 use crate::Leadership;
 
-/// A node's role in the election.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize)]
 #[serde(tag = "role", rename_all = "lowercase")]
 pub enum Role {
@@ -16,16 +15,12 @@ pub enum Role {
     Waiting,
     /// Takes part in a round.
     Electing,
-    /// Follows a leader.
     Following(Leadership),
-    /// This node is the leader.
     Leading(Leadership),
 }
 
-/// A node's election state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub struct View {
-    /// The node's role.
     #[serde(flatten)]
     pub role: Role,
     /// The latest round that the node took part in; 0 if there was none.

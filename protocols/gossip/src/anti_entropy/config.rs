@@ -10,7 +10,6 @@ use crate::tree::Tree;
 /// The settings of a replica. The limits must be equal on all nodes.
 #[derive(Clone, Debug)]
 pub struct Config<R = Sound> {
-    /// This node.
     pub node: NodeId,
     /// The initial peers. This node's own id is ignored.
     pub peers: Vec<NodeId>,

@@ -20,7 +20,6 @@ pub struct Sanity {
 
 impl Sanity {
     /// The size of all messages so far.
-    #[must_use]
     pub fn sent_bytes(&self) -> usize {
         self.sent_bytes
     }

@@ -52,7 +52,6 @@ pub(super) const HEADER_BYTES: usize = 8;
 /// Maximum size of a hash with its stamp, a span with its sum, or an empty section.
 pub(super) const ITEM_BYTES: usize = 32;
 
-/// The size of a value on the wire.
 pub(super) fn size_bytes(value: &impl Serialize) -> usize {
     let mut bytes = Vec::with_capacity(256);
     synod_codec::encode(value, &mut bytes);

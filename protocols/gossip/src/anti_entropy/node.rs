@@ -138,7 +138,6 @@ impl<R: Rules> Engine for Replica<R> {
 
 impl<R: Rules> Replica<R> {
     /// The value of `key`, as far as this node knows.
-    #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<&Bytes> {
         self.table.active().get(&synod_codec::hash(key)).filter(|entry| entry.key == key)?.value()
     }

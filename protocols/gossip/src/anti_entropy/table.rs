@@ -49,7 +49,6 @@ pub enum Content {
 
 impl Entry {
     /// The value, or `None` if the key was deleted.
-    #[must_use]
     pub fn value(&self) -> Option<&Bytes> {
         match &self.content {
             Content::Value(value) => Some(value),

@@ -8,12 +8,10 @@ use synod_engine::{NodeId, Token};
 
 use super::Entry;
 
-/// A request from the local user.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Request {
     /// Sets or deletes a key. Ends at once in [`Event::Written`] or [`Event::Refused`].
     Write {
-        /// The key to set or delete.
         key: Bytes,
         /// The new value. `None` deletes the key.
         value: Option<Bytes>,
@@ -26,7 +24,6 @@ pub enum Request {
     RemovePeer(NodeId),
 }
 
-/// An event for the local user.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Event {
     /// The write is in this node's memory, and is being propagated to the others.
@@ -39,7 +36,6 @@ pub enum Event {
     Expired(Bytes),
 }
 
-/// The reason why a write was refused.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Refusal {
     /// Key and value together exceed this many bytes.
@@ -48,14 +44,12 @@ pub enum Refusal {
     Full(usize),
 }
 
-/// A replica at one moment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub struct View {
     /// Keys that have a value.
     pub values: usize,
     /// Active death certificates.
     pub certificates: usize,
-    /// Dormant death certificates.
     pub dormant: usize,
     /// Mail messages that await a receipt.
     pub mail: usize,

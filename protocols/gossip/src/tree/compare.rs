@@ -28,7 +28,6 @@ pub struct Comparison {
 }
 
 impl Comparison {
-    /// Whether nothing differs.
     pub fn is_equal(&self) -> bool {
         *self == Self::default()
     }

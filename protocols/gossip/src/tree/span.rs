@@ -16,13 +16,11 @@ impl Place {
     pub const BITS: u8 = 60;
 
     /// The place of a row whose key has this hash.
-    #[must_use]
     pub const fn of(hash: u64) -> Self {
         Self(hash >> (64 - Self::BITS))
     }
 
     /// The key hashes that map to this place.
-    #[must_use]
     pub const fn hashes(self) -> RangeInclusive<u64> {
         Span { level: Self::BITS, index: self.0 }.hashes()
     }
@@ -46,11 +44,9 @@ pub struct Span {
 }
 
 impl Span {
-    /// All places.
     pub const ALL: Self = Self { level: 0, index: 0 };
 
     /// Part number `index` of 2^`level`. `None` if either is out of range.
-    #[must_use]
     pub fn part(level: u8, index: u64) -> Option<Self> {
         (level <= Place::BITS && index >> level == 0).then_some(Self { level, index })
     }
@@ -59,39 +55,32 @@ impl Span {
     ///
     /// # Panics
     /// If there are more parts than places.
-    #[must_use]
     pub fn around(place: Place, level: u8) -> Self {
         assert!(level <= Place::BITS, "there are no 2^{level} places");
         Self { level, index: place.0 >> (Place::BITS - level) }
     }
 
     /// Number of leading bits that the span's places share.
-    #[must_use]
     pub const fn level(self) -> u8 {
         self.level
     }
 
     /// The span's index among the spans of its level.
-    #[must_use]
     pub const fn index(self) -> u64 {
         self.index
     }
 
-    /// Whether the span contains `place`.
-    #[must_use]
     pub fn contains(self, place: Place) -> bool {
         Self::around(place, self.level) == self
     }
 
     /// The two halves of the span, or `None` if it is a single place.
-    #[must_use]
     pub fn halves(self) -> Option<[Self; 2]> {
         let part = |half| Self::part(self.level + 1, self.index << 1 | half);
         Some([part(0)?, part(1)?])
     }
 
     /// The key hashes in the span.
-    #[must_use]
     pub const fn hashes(self) -> RangeInclusive<u64> {
         if self.level == 0 {
             return 0..=u64::MAX;

@@ -37,7 +37,6 @@ impl Sum {
         Self([hash, first, times(first, place.number())])
     }
 
-    /// Whether this is the sum of the empty set.
     pub fn is_zero(self) -> bool {
         self == Self::ZERO
     }

@@ -8,7 +8,6 @@ use synod_engine::{ConfigError, NodeId, SmallSet, Sound};
 /// The assignment of roles, the timeouts and the limits. The roles must be the same on all nodes.
 #[derive(Clone, Debug)]
 pub struct Config<R = Sound> {
-    /// This node.
     pub node: NodeId,
     /// The proposers. One is enough for progress. Several tolerate a crash, but may compete.
     pub proposers: SmallSet<NodeId>,
@@ -65,7 +64,6 @@ pub enum Learning {
 
 impl Learning {
     /// Whether acceptors notify `learner` directly.
-    #[must_use]
     pub fn is_notified(&self, learner: NodeId) -> bool {
         match self {
             Self::Everyone => true,

@@ -39,8 +39,6 @@ struct Revealed {
 }
 
 impl Safety {
-    /// Creates the checker for a group with these acceptors.
-    #[must_use]
     pub fn new(acceptors: Voters) -> Self {
         Self {
             acceptors,

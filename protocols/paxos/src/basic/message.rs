@@ -19,7 +19,6 @@ use synod_engine::Class;
 
 use crate::basic::{Ballot, Proposal, Value};
 
-/// A message between nodes of single-decree Paxos.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Message {
     /// Asks a proposer to get a value chosen, this one if possible. A client resends it to the next
@@ -29,10 +28,7 @@ pub enum Message {
         value: Value,
     },
     /// Phase 1a (§2.2): from a proposer to the acceptors. Answered by `Promise` or `Refused`.
-    Prepare {
-        /// The ballot to promise.
-        ballot: Ballot,
-    },
+    Prepare { ballot: Ballot },
     /// Phase 1b (§2.2): the acceptor will accept nothing below this ballot.
     Promise {
         /// The ballot that was asked about.
@@ -42,15 +38,9 @@ pub enum Message {
     },
     /// Phase 2a (§2.2): from a proposer to the acceptors, once a majority has promised the ballot.
     /// Answered by `Refused`, or by `Accepted` to the learners.
-    Accept {
-        /// The proposal to accept.
-        proposal: Proposal,
-    },
+    Accept { proposal: Proposal },
     /// Phase 2b (§2.3): from an acceptor to the learners that it notifies.
-    Accepted {
-        /// The accepted proposal.
-        proposal: Proposal,
-    },
+    Accepted { proposal: Proposal },
     /// From an acceptor to a proposer: a `Prepare` or `Accept` came too late (§2.4).
     Refused {
         /// The ballot that is refused.
@@ -64,10 +54,7 @@ pub enum Message {
     Ask,
     /// The outcome. Sent to any node that asks, and by a distinguished learner to all other
     /// learners (§2.3).
-    Chosen {
-        /// The chosen value.
-        value: Value,
-    },
+    Chosen { value: Value },
 }
 
 impl synod_engine::Message for Message {

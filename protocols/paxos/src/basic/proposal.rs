@@ -15,11 +15,9 @@ use crate::Ballot;
 #[serde(transparent)]
 pub struct Value(pub Bytes);
 
-/// A value proposed in a ballot.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Proposal {
     pub ballot: Ballot,
-    /// The proposed value.
     pub value: Value,
 }
 

@@ -7,7 +7,6 @@ use synod_engine::Token;
 
 use crate::basic::Value;
 
-/// A request of the local user.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Request {
     /// Get this value chosen, or learn which other one is. Ends in [`Event::Chosen`] or
@@ -15,7 +14,6 @@ pub enum Request {
     Propose(Value),
 }
 
-/// An event for the local user.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Event {
     /// This value is chosen, permanently. Reported once in each run of the node, and again for
@@ -27,12 +25,7 @@ pub enum Event {
         own: Vec<Token>,
     },
     /// The request was refused. Its value may still be chosen if another client requested it.
-    Refused {
-        /// The refused request.
-        token: Token,
-        /// The reason.
-        refusal: Refusal,
-    },
+    Refused { token: Token, refusal: Refusal },
 }
 
 /// The reason why a request was refused. Nothing was changed.
@@ -41,10 +34,7 @@ pub enum Refusal {
     /// Too many requests wait for the outcome; ask again later.
     Busy,
     /// The value is too large; a retry will fail too.
-    TooLarge {
-        /// The maximum size of a value, in bytes.
-        max_bytes: usize,
-    },
+    TooLarge { max_bytes: usize },
 }
 
 /// The timers of a node, each of one role.

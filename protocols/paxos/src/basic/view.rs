@@ -10,7 +10,6 @@ use crate::basic::node::Paxos;
 use crate::basic::role::proposer::Phase;
 use crate::basic::{Ballot, Proposal, Rules, Value};
 
-/// A summary of a node's state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct View {
     /// The chosen value, once known.

@@ -121,7 +121,6 @@ impl<R: Rules> MultiPaxos<R> {
         Some((follower, &mut self.state))
     }
 
-    /// Handles an acceptor's promise: phase 1b (§2.2).
     pub(crate) fn promised(
         &mut self,
         context: &mut Context<'_, Self>,

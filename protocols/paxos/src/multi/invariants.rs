@@ -15,10 +15,8 @@ use crate::Ballot;
 use crate::multi::role::Role;
 use crate::multi::{Message, MultiPaxos, Record, Rules};
 
-/// The invariant checker, with the history that it needs.
 #[derive(Clone, Hash, Debug, Default)]
 pub struct Invariants {
-    /// The leader of each ballot.
     leaders: SmallMap<Ballot, NodeId>,
     /// The highest ballot whose leader was allowed to propose, and that leader.
     proposer: Option<(Ballot, NodeId)>,

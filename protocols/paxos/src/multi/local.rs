@@ -83,7 +83,6 @@ impl<R: Rules> MultiPaxos<R> {
         }
     }
 
-    /// Handles the result of a task.
     pub(crate) fn task_done(
         &mut self,
         context: &mut Context<'_, Self>,
@@ -101,7 +100,6 @@ impl<R: Rules> MultiPaxos<R> {
         }
     }
 
-    /// Handles a request of the local user.
     pub(crate) fn request(
         &mut self,
         context: &mut Context<'_, Self>,

@@ -52,7 +52,6 @@ pub enum Message {
     /// Phase 1a, of all instances from one on at once (§2.2, §3): from a node without a leader to the
     /// voters. Answered by `Promise` or `Refused`.
     Prepare {
-        /// The ballot to promise.
         ballot: Ballot,
         /// The first instance of interest. In a repeated request, the first that is not reported
         /// yet.
@@ -105,7 +104,6 @@ pub enum Message {
     },
     /// Shows that the leader is alive, and carries its chosen index.
     Heartbeat {
-        /// The leader's ballot.
         ballot: Ballot,
         /// The last instance that the leader knows to be chosen.
         chosen: Index,
@@ -150,14 +148,12 @@ pub enum Message {
     Install {
         /// The ballot of the request. The sender had promised no higher one.
         ballot: Ballot,
-        /// The snapshot to install.
         snapshot: Snapshot,
         /// The membership as of the snapshot.
         members: Arc<Membership>,
     },
     /// Asks the target of a leadership transfer to prepare its own ballot at once.
     TakeOver {
-        /// The leader's ballot.
         ballot: Ballot,
         /// The last instance that the leader proposed. The message applies only if the receiver has
         /// exactly these values, so a late copy is ignored once it has received more.
@@ -171,11 +167,9 @@ pub enum Message {
         /// The id of the request, echoed in the reply.
         id: ReadId,
     },
-    /// Answer to `ReadIndex`.
     ReadIndexReply {
         /// The ballot of the request.
         ballot: Ballot,
-        /// The id of the request.
         id: ReadId,
         /// The read index, or the reason for refusal.
         result: ReadResult,
@@ -188,12 +182,10 @@ pub enum Message {
         lane: u64,
         /// The number of the first proposal.
         first: u64,
-        /// The proposed commands.
         commands: Vec<Bytes>,
     },
     /// Answer to all or part of a `Forward`. Sent before the values.
     Forwarded {
-        /// The leader's ballot.
         ballot: Ballot,
         /// The lane of the `Forward` that this message answers.
         lane: u64,
@@ -205,8 +197,6 @@ pub enum Message {
 }
 
 impl Message {
-    /// The ballot in the message.
-    #[must_use]
     pub fn ballot(&self) -> Ballot {
         match self {
             Self::Accept { batch, .. } => Ballot::of(batch.epoch()),

@@ -32,14 +32,12 @@ const MAX_ROUND_LEAP: u64 = 1 << 40;
 /// The last round that fits into an epoch with room for leaps.
 const LAST_ROUND: u64 = 1 << 46;
 
-/// The timers of a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
     /// The election timeout of a follower or candidate, or a leader's quorum check.
     Election,
     /// A leader's next heartbeat, or a candidate's next retry.
     Heartbeat,
-    /// The timeout of a leadership transfer.
     Transfer,
     /// A follower's retry timer for read-index requests, or a leader's for a read round.
     Read,

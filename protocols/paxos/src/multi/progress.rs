@@ -57,7 +57,6 @@ impl Progress {
         }
     }
 
-    /// Records a response from the follower.
     pub(crate) fn record_response(&mut self) {
         self.presence.record_response();
         self.is_silent = false;

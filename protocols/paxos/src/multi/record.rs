@@ -15,7 +15,6 @@ use synod_engine::Blob;
 use super::message::InBallot;
 use crate::Ballot;
 
-/// A durable record.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Record {
     /// The acceptor has promised this ballot (*Paxos Made Simple* §2.2, phase 1b). A proposer that

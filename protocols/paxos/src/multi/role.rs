@@ -15,7 +15,6 @@ pub(crate) use candidate::{Answer as CandidateAnswer, Candidate};
 pub(crate) use follower::Follower;
 pub(crate) use leader::Leader;
 
-/// A node's current role, with that role's state.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Role {
     /// Follows a leader, or waits for one.

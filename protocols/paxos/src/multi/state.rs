@@ -81,7 +81,6 @@ impl<R: Rules> State<R> {
         }
     }
 
-    /// The quorum of the current membership.
     pub(crate) fn quorum(&self) -> &Quorum {
         self.replica.members.quorum()
     }
@@ -209,7 +208,6 @@ impl<R: Rules> State<R> {
         self.known.min(self.slots.contiguous(self.replica.commit, None))
     }
 
-    /// Makes a record durable.
     pub(crate) fn persist(&mut self, context: &mut Context<'_, R>, record: Record) {
         match &record {
             Record::Accept { batch, .. } => self.written.values(batch),
@@ -218,7 +216,6 @@ impl<R: Rules> State<R> {
         context.persist(record);
     }
 
-    /// Records that some node used or promised this ballot.
     pub(crate) fn observe_ballot(&mut self, ballot: Ballot) {
         self.highest_seen = self.highest_seen.max(ballot);
     }
@@ -237,7 +234,6 @@ impl<R: Rules> State<R> {
         self.backoff.reset(self.highest_seen.epoch());
     }
 
-    /// The election timer fired.
     pub(crate) fn timed_out(&mut self) {
         self.backoff.timed_out(self.highest_seen.epoch());
     }

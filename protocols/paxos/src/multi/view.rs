@@ -10,9 +10,7 @@ use crate::Ballot;
 /// A node at a moment. Displayed as `leader in 3.n1 of n1, accepted (1)..7, chosen to 6, applied 6`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct View {
-    /// The node's role.
     pub role: Role,
-    /// The current leader, if known.
     pub leader: Option<NodeId>,
     /// The highest promised ballot, in which the node leads or follows.
     pub ballot: Ballot,
@@ -22,7 +20,6 @@ pub struct View {
     pub last: Index,
     /// The last instance known to be chosen, with all before it.
     pub commit: Index,
-    /// The last instance applied.
     pub applied: Index,
 }
 

@@ -41,7 +41,6 @@ impl Written {
         self.count == 0
     }
 
-    /// The number of records.
     pub(crate) fn count(&self) -> u64 {
         self.count
     }

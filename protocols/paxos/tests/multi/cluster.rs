@@ -8,7 +8,6 @@ use synod_stage::Timers;
 
 use crate::multi::driver::Node;
 
-/// A message in flight.
 pub(crate) type Envelope = synod_stage::Envelope<Message>;
 
 /// Multi-Paxos nodes and the network between them.

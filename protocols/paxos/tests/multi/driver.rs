@@ -13,7 +13,6 @@ pub(crate) use synod_stage::words::{add, founders, snapshot};
 /// A node of Multi-Paxos and its driver.
 pub(crate) type Node<R = Sound> = synod_stage::Node<MultiPaxos<R>>;
 
-/// The ballot of this round and proposer.
 pub(crate) fn ballot(round: u64, proposer: u64) -> Ballot {
     Ballot { round, proposer: NodeId(proposer) }
 }

@@ -19,7 +19,6 @@ pub(crate) struct Candidate {
     tally: Tally,
 }
 
-/// The phase of a campaign.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Phase {
     /// Pre-votes for the next term. No term or vote changes.

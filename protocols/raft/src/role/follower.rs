@@ -11,7 +11,6 @@ use synod_log::FollowerRequests;
 use crate::state::{Context, State};
 use crate::{AppendResult, EntryId, Message, Rules, Timer};
 
-/// The state of a follower.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Follower {
     pub(crate) leader: Option<NodeId>,

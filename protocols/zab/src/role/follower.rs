@@ -14,7 +14,6 @@ use crate::role::follower::resync::Resync;
 use crate::state::{Context, State};
 use crate::{Message, Phase, Rules, Timer};
 
-/// The state of a follower.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Follower {
     pub(crate) leader: NodeId,

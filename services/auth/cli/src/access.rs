@@ -182,7 +182,6 @@ impl Invited {
     }
 }
 
-/// A time in seconds since 1970, as text.
 fn date(time_s: u64) -> String {
     // Later years would not have four digits.
     let time_s = time_s.min(clock::now_s() + 100 * 365 * 86_400);

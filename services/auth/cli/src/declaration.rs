@@ -4,7 +4,6 @@ use synod_service::commands::{Commands, Effect, Heading, UpFlag};
 
 use crate::Command;
 
-/// The service's part of the command line.
 pub static COMMANDS: Commands = Commands {
     up_flags: &[UpFlag {
         name: "secure",

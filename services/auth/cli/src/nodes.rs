@@ -70,7 +70,6 @@ impl AccessArgs {
     }
 }
 
-/// Prints the confirmation of a change.
 pub(crate) fn print_done(what: &str, json: bool) {
     if json {
         print_json(&json!({ "done": what }));
@@ -88,7 +87,6 @@ impl Nodes {
         print_done(what, self.json);
     }
 
-    /// Makes a change and prints a confirmation.
     pub(crate) async fn change_and_print(&self, command: &Command) -> Result<()> {
         self.change(command).await.map(|()| self.print_done(&command.to_string()))
     }

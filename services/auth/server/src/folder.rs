@@ -109,13 +109,11 @@ impl Folder {
         self.key_in(KEY)
     }
 
-    /// The machine's public key.
     pub fn public_key(&self) -> io::Result<String> {
         let key = self.read_key(KEY)?.ok_or_else(|| self.about("read", KEY, &"it is missing"))?;
         Ok(key.public())
     }
 
-    /// The stored roster, if there is one.
     pub fn roster(&self) -> io::Result<Option<Roster>> {
         let parse = |text: String| serde_json::from_str(&text);
         self.read(ROSTER)?
@@ -124,7 +122,6 @@ impl Folder {
             .map_err(|error| self.about("read", ROSTER, &error))
     }
 
-    /// The time of the roster's last change.
     pub(crate) fn roster_changed_at(&self) -> Option<SystemTime> {
         self.0.join(ROSTER).metadata().and_then(|file| file.modified()).ok()
     }
@@ -183,7 +180,6 @@ impl Folder {
         self.make_successor(None)
     }
 
-    /// Stores the private key of an authority.
     pub fn store_authority_key(&self, pem: &str) -> io::Result<()> {
         let key = Key::parse(Path::new("the authority's key"), pem)?;
         self.write(&authority_file(&key.public()), pem)

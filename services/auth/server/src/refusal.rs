@@ -10,7 +10,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use synod_http::refuse;
 
-/// The reason why a request was not done.
 #[derive(Debug)]
 pub(crate) enum Refusal {
     /// The request would fail again.

@@ -59,7 +59,6 @@ fn salted(password: &str, salt: [u8; 16]) -> Password {
     Password::Argon2id { salt, hash }
 }
 
-/// A new token.
 pub fn token() -> String {
     format!("{TOKEN_PREFIX}{}", hex::encode(random::<24>()))
 }

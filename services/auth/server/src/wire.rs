@@ -1,7 +1,5 @@
 //! The JSON bodies of the routes for joining, for `synod access` and of `/auth/me`.
 
-#![allow(missing_docs, reason = "each type says what its fields are for")]
-
 use std::collections::BTreeMap;
 
 use ring::hmac;

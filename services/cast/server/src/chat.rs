@@ -52,14 +52,12 @@ enum Stage {
     HasLeft,
 }
 
-/// An event to display to the user.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Shown {
     /// A line was delivered.
     Line {
         /// The number of the sending process.
         by: usize,
-        /// The line.
         text: String,
     },
     /// A line that was sent while this process was absent. The ordering guarantee does not cover
@@ -67,10 +65,8 @@ pub enum Shown {
     Earlier {
         /// The number of the sending process.
         by: usize,
-        /// The line.
         text: String,
     },
-    /// The membership changed.
     Changed {
         /// The processes that joined.
         came: Vec<usize>,
@@ -94,7 +90,6 @@ pub enum Update {
     Missed {
         /// The number of the sending process.
         by: usize,
-        /// The number of lines.
         lines: u64,
     },
 }
@@ -102,7 +97,6 @@ pub enum Update {
 /// The statistics and order check of one chat process.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Report {
-    /// Messages that this process sent.
     pub sent: u64,
     /// Messages delivered to this process, including its own.
     pub delivered: u64,
@@ -115,7 +109,6 @@ pub struct Report {
     pub broken: Option<String>,
 }
 
-/// The wire format of a chat message.
 #[derive(Serialize, Deserialize)]
 enum ChatMessage {
     Line { text: String, evidence: Evidence },
@@ -124,7 +117,6 @@ enum ChatMessage {
 impl Chat {
     /// Joins a chat. The group name in `config` gets a prefix, which separates chats from other
     /// groups.
-    /// Fails with [`Error`], if the group cannot be joined.
     pub fn join(order: Order, mut config: Config, options: &JoinOptions) -> Result<Self, Error> {
         config.name = format!("chat {order} {}", config.name);
         config.past_messages = PAST_LINES;

@@ -89,7 +89,6 @@ impl Network {
     /// The default group on the network in which this machine has the address `via`. The group
     /// address is of local scope (RFC 2365, RFC 4291), so it needs no registration and is not
     /// routed.
-    #[must_use]
     pub fn via(via: IpAddr) -> Self {
         let group = match via {
             IpAddr::V4(_) => IpAddr::from([239, 255, 77, 71]),

@@ -171,7 +171,6 @@ impl Group {
         self.request(Request::Leave).await.ok();
     }
 
-    /// Whether the request queue has room.
     pub(crate) fn has_room(&self) -> bool {
         self.requests.as_ref().is_some_and(|requests| requests.capacity() > 0)
     }

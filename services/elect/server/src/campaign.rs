@@ -22,10 +22,8 @@ use crate::successor::candidates;
 /// Maximum time that a leader which leaves the election waits for its successor.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The current leadership, as far as this node knows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LeaderStatus {
-    /// The current leadership: the leader and its epoch.
     pub leadership: Option<Leadership>,
     /// The time until which this node may act as the leader; `None` if it may not.
     pub until: Option<Instant>,

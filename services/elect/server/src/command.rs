@@ -73,7 +73,6 @@ pub(crate) struct RunningCommand {
     is_unstoppable: bool,
 }
 
-/// The reason why a command ended.
 #[derive(Clone, Copy, Debug)]
 pub enum Ended {
     /// The command exited without being asked to.
@@ -135,7 +134,6 @@ impl RunningCommand {
         })
     }
 
-    /// The watchdog's process id.
     pub(crate) fn pid(&self) -> Option<u32> {
         self.watchdog.id()
     }

@@ -39,7 +39,6 @@ pub struct Config {
 /// A program that runs while its node leads. It finds the epoch in `SYNOD_EPOCH`, and its node in `SYNOD_NODE`.
 #[derive(Clone, Debug)]
 pub struct Command {
-    /// The program and its arguments.
     pub words: Vec<OsString>,
     /// The path of the `synod` binary, whose `watchdog` subcommand supervises the program. Within
     /// that binary, use [`this_program`](crate::watchdog::this_program).

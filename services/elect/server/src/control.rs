@@ -31,13 +31,10 @@ const PROTOCOL: Protocol =
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Status {
-    /// The node's id.
     pub node: u64,
-    /// The election algorithm.
     pub algorithm: String,
     /// The leader's id, if the node knows one.
     pub leader: Option<u64>,
-    /// The leader's epoch.
     pub epoch: Option<u64>,
     /// Whether this node runs the command or holds the address, also while it stops them.
     pub active: bool,
@@ -61,7 +58,6 @@ pub struct Status {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct MemberStatus {
-    /// The member's id.
     pub node: u64,
     /// The address at which its peers reach it.
     pub address: String,
@@ -71,11 +67,9 @@ pub struct MemberStatus {
     pub votes: Option<bool>,
     /// `healthy`, `recovering` after a failure of its command, or `sick`.
     pub health: Option<String>,
-    /// The member's priority.
     pub priority: Option<u8>,
 }
 
-/// The reason why a request failed.
 #[derive(Debug, thiserror::Error, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ControlError {

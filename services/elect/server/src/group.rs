@@ -137,7 +137,6 @@ impl StateMachine for Machine {
     }
 }
 
-/// A node's access to the log of its group.
 #[derive(Clone)]
 pub(crate) struct Group {
     pub(crate) handle: Handle<Machine, Oneshot<Machine>>,

@@ -16,7 +16,6 @@ const MAX_MS: u64 = 86_400_000;
 /// Maximum number of floating addresses. The watchdog must remove them within a few milliseconds.
 const MAX_ADDRESSES: usize = 32;
 
-/// The options of a [`Campaign`](crate::Campaign).
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct CampaignOptions {

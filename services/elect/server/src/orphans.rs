@@ -52,7 +52,6 @@ pub(crate) fn reap() {
 ///
 /// Call this only in a program that runs one node and starts no other processes meanwhile. When a
 /// watchdog dies, every child that is newer than that watchdog is killed.
-/// Fails if the system refuses.
 pub fn adopt_orphans() -> std::io::Result<()> {
     #[cfg(target_os = "linux")]
     synod_sandbox::system::adopt_orphans()?;

@@ -65,7 +65,6 @@ fn clock() -> u64 {
 /// The receiving half. `next` returns `None` once the peer is gone, and is safe to cancel.
 pub(crate) struct Receiver(Lines<BufReader<OwnedReadHalf>>);
 
-/// The sending half.
 pub(crate) struct Sender(OwnedWriteHalf);
 
 /// Splits one end of the socket pair into its two halves.

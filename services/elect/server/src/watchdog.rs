@@ -219,7 +219,6 @@ struct Supervision {
 }
 
 impl Supervision {
-    /// Starts the command.
     async fn start(&mut self, words: &[OsString]) -> std::io::Result<()> {
         // Orphaned descendants of the command become children of this process.
         #[cfg(target_os = "linux")]

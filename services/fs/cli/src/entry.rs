@@ -43,7 +43,6 @@ pub(crate) async fn at(client: &Client, path: &Path) -> Result<Entry> {
     client.stat(path).await.about(path).map(Entry::from)
 }
 
-/// The entry at `path`, if there is one.
 pub(crate) async fn find(client: &Client, path: &Path) -> Result<Option<Entry>> {
     match client.stat(path).await {
         Err(Error::Refused(Refusal::NotFound)) => Ok(None),

@@ -38,7 +38,6 @@ use crate::show::{done, one_line};
 use crate::stream::{blocking, cat};
 use crate::times::Times;
 
-/// The result of `get`.
 #[derive(Serialize)]
 struct Downloaded {
     #[serde(flatten)]

@@ -45,7 +45,6 @@ struct Roots {
     marker: Option<Path>,
 }
 
-/// The result of `put`.
 #[derive(Serialize)]
 pub(crate) struct Uploaded {
     #[serde(flatten)]

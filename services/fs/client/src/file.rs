@@ -36,7 +36,6 @@ pub struct File {
     pub(crate) pin: Option<Pin>,
     /// Whether the file is known to be part of a snapshot.
     pub(crate) is_read_only: bool,
-    /// See [`unmixed`](Self::unmixed).
     pub(crate) is_unmixed: bool,
 }
 

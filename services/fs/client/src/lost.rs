@@ -74,7 +74,6 @@ pub struct LossDetector {
 }
 
 impl LossDetector {
-    /// A detector for files that are read through `client`.
     pub fn new(client: &Client) -> Self {
         Self { client: client.clone(), down: Mutex::default() }
     }

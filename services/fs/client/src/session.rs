@@ -148,46 +148,38 @@ impl Session {
     }
 
     /// Whether the locks of this [incarnation](Self::incarnation) are lost for good.
-    #[must_use]
     pub fn has_lost(&self, incarnation: u64) -> bool {
         self.shared.holds(incarnation) == Some(false)
     }
 
-    /// The session's current id.
-    #[must_use]
     pub fn id(&self) -> SessionId {
         lock(&self.shared.state).id
     }
 
     /// A lock of this session on a whole file. Take it with [`Op::Lock`].
-    #[must_use]
     pub fn lock(&self, family: LockFamily, owner: u64, mode: LockMode) -> Lock {
         Lock { session: self.id(), owner, family, mode, first: 0, last: u64::MAX, pid: 0 }
     }
 
     /// A number that changes when the session's locks are lost; `None` while they are in doubt. A
     /// lock holds if this has the value that it had before the lock was requested.
-    #[must_use]
     pub fn incarnation(&self) -> Option<u64> {
         lock(&self.shared.state).incarnation()
     }
 
     /// The id, if the master has the session for certain, even after a suspension of this machine.
     /// A step of the wall clock can withhold it until the next renewal, so `None` proves no loss.
-    #[must_use]
     pub fn certain_id(&self) -> Option<SessionId> {
         lock(&self.shared.state).certain_id(clock::now_ms())
     }
 
     /// A client whose changes belong to this session. If they rely on the locks that are `held` by one
     /// incarnation, they fail once that is over. Otherwise they go on in the next incarnation.
-    #[must_use]
     pub fn client(&self, held: Option<SessionId>) -> Client {
         self.shared.client.bound(Some(Binding { shared: self.shared.clone(), held }))
     }
 
     /// A copy of `file` that is written by such a [client](Self::client).
-    #[must_use]
     pub fn fence(&self, file: &File, held: Option<SessionId>) -> File {
         let mut file = file.clone();
         file.client = self.client(held);
@@ -211,7 +203,6 @@ impl Session {
     }
 
     /// Whether the session has timed out, and the last attempt to begin it again has failed.
-    #[must_use]
     pub fn is_cut_off(&self) -> bool {
         let state = lock(&self.shared.state);
         state.has_failed && Some(Instant::now()) >= state.until

@@ -33,7 +33,6 @@ pub fn canonical_query<T: AsRef<str>>(parameters: impl IntoIterator<Item = (T, T
 
 /// The parts of a request that a signature covers.
 pub struct CanonicalRequest<'a> {
-    /// The HTTP method.
     pub method: &'a str,
     /// The result of [`escape_path`].
     pub path: &'a str,

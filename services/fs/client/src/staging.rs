@@ -223,7 +223,6 @@ impl Client {
 
 impl StagedContents {
     /// The draft that a put or a part must name.
-    #[must_use]
     pub fn draft(&self) -> InodeId {
         self.draft.id
     }

@@ -44,9 +44,7 @@ pub(crate) const OTHER_FOUNDING: &str = "it belongs to another founding of the c
 /// A node's first message on a new connection.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Welcome {
-    /// The id of the node's cluster.
     pub cluster: u64,
-    /// The node's id.
     pub node: NodeId,
     /// The address of the leader, if that is another node and known.
     pub leader: Option<String>,
@@ -83,7 +81,6 @@ pub enum Request {
 /// A storage node's question whether one of its callers may do something.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Inquiry {
-    /// The caller.
     pub caller: Presented,
     /// The number of certificates in the storage node's revocation lists.
     pub revoked: u64,
@@ -96,7 +93,6 @@ pub struct Inquiry {
 pub struct Presented {
     /// The caller's IP address. That of [an anonymous caller](Self::anonymous) decides on its rights.
     pub address: IpAddr,
-    /// Whether the connection uses TLS.
     pub is_secure: bool,
     /// The name in the caller's verified certificate.
     pub certificate_name: Option<String>,
@@ -109,7 +105,6 @@ impl Presented {
     ///
     /// A member cannot know the users of another machine. The address is therefore that of loopback
     /// if the asking process vouches for the caller, and unspecified for its other local callers.
-    #[must_use]
     pub fn anonymous(source: Source, relation: Relation) -> Self {
         let address = match (relation, source) {
             (Relation::Owner | Relation::Member, _) => Ipv4Addr::LOCALHOST.into(),
@@ -139,11 +134,9 @@ pub enum Action {
     Send(Option<Path>, Vec<u8>),
 }
 
-/// The result of a permission check.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Authorization {
-    /// The caller may do this.
     Allowed,
     /// The caller may do this, and may read and write all files.
     Unrestricted,
@@ -186,7 +179,6 @@ pub struct Push {
 
 impl Push {
     /// The sender's timeout for each step.
-    #[must_use]
     pub fn timeout(&self) -> Duration {
         TIMEOUT + Duration::from_secs(self.onward.len() as u64)
     }
@@ -205,7 +197,6 @@ pub enum Declined {
     Denied(String),
 }
 
-/// Runs `work` with a timeout.
 pub async fn within<T>(
     limit: Duration,
     work: impl Future<Output = io::Result<T>>,
@@ -214,7 +205,6 @@ pub async fn within<T>(
 }
 
 /// Converts a disk or connection error into a fault to report to peers.
-#[must_use]
 #[expect(clippy::needless_pass_by_value, reason = "it is made for map_err")]
 pub fn fault(error: io::Error) -> Fault {
     match error.kind() {

@@ -76,12 +76,10 @@ impl Mount {
         }
     }
 
-    /// See [`Callers::admit`].
     pub(crate) fn admit(&self, thread: u32) -> Result<Option<SessionId>> {
         self.callers.admit(self.master.session(), thread)
     }
 
-    /// See [`Requests::attend`].
     pub(crate) fn attend<R, T>(
         &self,
         thread: u32,

@@ -42,7 +42,6 @@ pub struct Options {
     pub source: String,
     /// Whether the kernel refuses to run the mount's files as programs.
     pub forbids_programs: bool,
-    /// Whether all changes are refused.
     pub is_read_only: bool,
     /// Whether users other than the mounting one have access, as the modes allow.
     pub allows_others: bool,
@@ -72,7 +71,6 @@ impl Default for Options {
     }
 }
 
-/// The reason why nothing was mounted.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum MountError {

@@ -17,7 +17,6 @@ const RENEWAL_ALLOWANCE_BYTES: usize = 64 << 10;
 
 impl Command {
     /// The id by which a repeat of this command is recognized.
-    #[must_use]
     pub fn request_id(&self) -> Option<RequestId> {
         match self {
             Self::Change(id, ..) | Self::Inode(id, ..) | Self::Disk(id, _) => Some(*id),
@@ -80,69 +79,58 @@ impl Op {
 
 impl Namespace {
     /// Whether the log has shown that every member can read [`Command::Adopt`](crate::Command).
-    #[must_use]
     pub fn is_upgraded(&self) -> bool {
         self.context.has(Feature::Draining)
     }
 
     /// Whether the log has shown that every member can read the commands for inodes and disks.
-    #[must_use]
     pub fn is_extended(&self) -> bool {
         self.context.has(Feature::Inodes)
     }
 
     /// Whether the log has raised every flag that requests need.
-    #[must_use]
     pub fn has_all_flags(&self) -> bool {
         let needed = [Feature::Draining, Feature::Inodes, Feature::Arrivals, Feature::Staging];
         needed.into_iter().all(|feature| self.context.has(feature))
     }
 
     /// Whether the log has raised the one flag that waits for the end of an upgrade from 0.1.5.
-    #[must_use]
     pub fn has_level_8(&self) -> bool {
         self.context.has(Feature::Delegations)
     }
 
     /// The response to a command that has been applied before.
-    #[must_use]
     pub fn earlier_response(&self, command: &Command) -> Option<Response> {
         self.sessions.recall(command.request_id()?)
     }
 
     /// The number of sessions that have written since the table last forgot some.
-    #[must_use]
     pub fn young_sessions(&self) -> usize {
         self.sessions.young_count()
     }
 
     /// Whether enough chunk servers have room for a write.
-    #[must_use]
     pub fn takes_chunks(&self) -> bool {
         self.servers.takes_chunks()
     }
 
     /// Whether full chunk servers call for reclaiming space.
-    #[must_use]
     pub fn lacks_space(&self) -> bool {
         self.servers.lacks_space()
     }
 
     /// Whether the tree at `from` would have a path beyond the limit if it were at `to`. Only the
     /// first entries of a large tree are examined.
-    #[must_use]
     pub fn is_too_deep_at(&self, from: &Path, to: &Path) -> bool {
         self.tree.is_too_deep_at(from, to)
     }
 
     /// Whether this chunk is one of the file's.
-    #[must_use]
     pub fn has_chunk(&self, file: InodeId, handle: Handle) -> bool {
         self.chunks.slots_of(file, 0).any(|(_, other)| other == handle)
     }
 
     /// Whether this lease is in force, for a write to the file, and builds on nothing but the file's own chunk.
-    #[must_use]
     pub fn has_granted(&self, file: InodeId, lease: &Lease) -> bool {
         self.leases.get(lease.handle).is_some_and(|grant| {
             (grant.version, &grant.chain) == (lease.version, &lease.chain)
@@ -152,13 +140,11 @@ impl Namespace {
     }
 
     /// Whether the trash has a deletion at or below `path`.
-    #[must_use]
     pub fn has_trash_below(&self, path: &Path) -> bool {
         self.trash.below(path, 0).next().is_some()
     }
 
     /// Whether the next ticks will free files that were deleted.
-    #[must_use]
     pub fn is_freeing(&self) -> bool {
         self.trash.orphan_count() > self.mounts.open_count()
             || self.trash.next_to_free().is_some()
@@ -166,25 +152,21 @@ impl Namespace {
     }
 
     /// The number of deleted files and of parts. Chunk servers free space soon after it falls.
-    #[must_use]
     pub fn nameless_count(&self) -> usize {
         self.trash.deletion_count() + self.trash.orphan_count() + self.objects.part_count()
     }
 
     /// Whether the directory at this path has a quota of its own.
-    #[must_use]
     pub fn has_quota(&self, path: &Path) -> bool {
         self.tree.find(path).is_some_and(|id| self.tree.quota(id).is_some())
     }
 
     /// Whether an open upload may count towards a quota.
-    #[must_use]
     pub fn has_limited_uploads(&self) -> bool {
         self.tree.has_quotas() && self.objects.upload_count() > 0
     }
 
     /// Whether a part or an object would exceed a quota, together with the parts of open uploads.
-    #[must_use]
     pub fn exceeds_quota(&self, op: &ObjectOp) -> bool {
         self.limits().is_exceeded_by(op)
     }

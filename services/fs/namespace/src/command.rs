@@ -30,19 +30,15 @@ pub struct InodeId(pub u64);
 pub struct Entry {
     /// The proposer's clock, since 1970. It dates files, and no lease or retention counts by it.
     pub now_ms: u64,
-    /// The command to apply.
     pub command: Command,
 }
 
 impl Entry {
-    /// Encodes the entry for the log.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         synod_codec::to_vec(self).into()
     }
 
     /// Like `encode`. With a `session`, the command takes effect only while that session lasts.
-    #[must_use]
     pub fn encode_in(&self, session: Option<SessionId>) -> Bytes {
         let Some(session) = session else { return self.encode() };
         Self { now_ms: self.now_ms, command: Command::InSession(session, self.encode()) }.encode()
@@ -190,9 +186,7 @@ impl Layout {
 /// A client asks under which lease it can write.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LeaseRequest {
-    /// The id of the write.
     pub id: RequestId,
-    /// The file to write.
     pub file: InodeId,
     /// The chunk to write.
     pub target: Target,
@@ -223,7 +217,6 @@ pub enum Duty {
     Repair(Handle, Vec<NodeId>),
     /// Time has passed, for leases and the trash.
     Tick {
-        /// The elapsed time.
         elapsed_ms: u64,
         /// The retention time of the trash.
         trash_ms: u64,
@@ -238,7 +231,6 @@ pub enum Duty {
     Disk(DiskDuty),
 }
 
-/// A chunk server.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Server {
     /// `host:port`.
@@ -253,10 +245,8 @@ pub struct Server {
     pub is_alone: bool,
 }
 
-/// The response to a command.
 pub type Response = Result<Done, Error>;
 
-/// The result of a successful command.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Done {
     /// This file or directory was created or changed.

@@ -54,7 +54,6 @@ impl Server {
 }
 
 impl Profile {
-    /// The profile of a server on this host.
     pub fn new(host: &str, capacity_bytes: u64) -> Self {
         Self { host: host.into(), capacity_bytes }
     }
@@ -131,7 +130,6 @@ pub enum DiskQuery {
     Release(SmallMap<NodeId, Kept>),
 }
 
-/// The answer to a [`DiskQuery`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum DiskAnswer {
@@ -171,7 +169,6 @@ pub struct Kept {
 }
 
 impl Kept {
-    /// An amount with these fields.
     pub fn new(chunks: u64, bytes: u64) -> Self {
         Self { chunks, bytes }
     }
@@ -235,7 +232,6 @@ pub struct Space {
     pub servers: SmallMap<NodeId, ServerSpace>,
 }
 
-/// The space of one chunk server.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ServerSpace {
@@ -268,7 +264,6 @@ pub struct Totals {
 }
 
 impl Space {
-    /// The sums over all servers.
     pub fn totals(&self) -> Totals {
         let mut totals = Totals::default();
         for space in self.servers.values() {
@@ -306,9 +301,7 @@ impl Space {
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Check {
-    /// The number of files.
     pub files: u64,
-    /// The number of their chunks.
     pub chunks: u64,
     /// The number of files with a lost chunk.
     pub lost_files: u64,
@@ -325,7 +318,6 @@ pub struct Check {
 #[non_exhaustive]
 pub struct DamagedFile {
     pub path: String,
-    /// The number of its chunks.
     pub chunks: u64,
     /// Chunks without an intact copy on a server that is up or in a planned restart.
     pub lost: u64,

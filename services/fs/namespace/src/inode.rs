@@ -45,7 +45,6 @@ pub const SILENT_DELEGATE: SessionId = SessionId(1);
 /// A file or directory that a request is about.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Subject {
-    /// By its number.
     Id(InodeId),
     /// By its path. Symbolic links are not followed.
     Path(Path),
@@ -66,9 +65,7 @@ impl From<&Path> for Subject {
 /// A name in a directory.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Name {
-    /// By the directory's number.
     In(InodeId, String),
-    /// By the whole path.
     Path(Path),
 }
 
@@ -81,15 +78,11 @@ impl From<&Path> for Name {
 /// The type of an inode. Requests by [`Change`](crate::Change) see all but directories as files.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Kind {
-    /// A regular file.
     File,
-    /// A directory.
     Directory,
     /// A symbolic link to this target of 1 to 4,095 bytes.
     Symlink(Bytes),
-    /// A named pipe.
     Fifo,
-    /// A Unix socket.
     Socket,
     /// A block device with this number.
     BlockDevice(u32),
@@ -97,7 +90,6 @@ pub enum Kind {
     CharDevice(u32),
 }
 
-/// A point in time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Time {
     /// Seconds since 1970.
@@ -108,13 +100,11 @@ pub struct Time {
 
 impl Time {
     /// The time this many milliseconds after 1970.
-    #[must_use]
     pub fn from_ms(time_ms: u64) -> Self {
         Self { seconds: (time_ms / 1_000) as i64, nanos: (time_ms % 1_000) as u32 * 1_000_000 }
     }
 
     /// Milliseconds since 1970; zero for an earlier time.
-    #[must_use]
     pub fn to_ms(self) -> u64 {
         let Ok(seconds) = u64::try_from(self.seconds) else { return 0 };
         seconds.saturating_mul(1_000).saturating_add(u64::from(self.nanos / 1_000_000))
@@ -135,7 +125,6 @@ pub struct Owner {
 pub struct Stat {
     /// The attributes that all clients see.
     pub status: Status,
-    /// The type.
     pub kind: Kind,
     /// The owner's number, if a mount has set it.
     pub uid: Option<u32>,
@@ -151,7 +140,6 @@ pub struct Stat {
     pub modified: Time,
     /// The last change of the inode.
     pub changed: Time,
-    /// Whether the inode has extended attributes.
     pub has_attributes: bool,
     /// Whether the inode is part of a read-only snapshot.
     pub is_read_only: bool,
@@ -163,15 +151,11 @@ pub struct Stat {
 pub struct Update {
     /// The permission bits, at most `0o7777`.
     pub mode: Option<u16>,
-    /// The owner.
     pub owner: Option<Owner>,
-    /// The group.
     pub group: Option<Owner>,
     /// The length of a file, which is cut or padded with zeros.
     pub size: Option<u64>,
-    /// The time of access.
     pub accessed: Option<Time>,
-    /// The time of modification.
     pub modified: Option<Time>,
     /// The bytes of a file that is empty so far. They are kept in the master's state until they
     /// move to chunk servers. After [`InodeError::NoRoom`], write them as usual.
@@ -182,9 +166,7 @@ pub struct Update {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Make {
-    /// The name.
     pub name: Name,
-    /// The type.
     pub kind: Kind,
     /// The replication and chunk size of a file.
     pub layout: Layout,
@@ -203,7 +185,6 @@ pub struct Make {
 
 impl Make {
     /// An inode with default attributes, at a name that must be free.
-    #[must_use]
     pub fn new(name: impl Into<Name>, kind: Kind) -> Self {
         let (name, layout, update) = (name.into(), Layout::default(), Update::default());
         Self { name, kind, layout, update, replace: false, lock: None, id: None, numbers: 0 }
@@ -235,7 +216,6 @@ pub enum LockFamily {
 /// The state to which a range is set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum LockMode {
-    /// Not locked.
     Free,
     /// Locked for reading.
     Shared,
@@ -246,13 +226,10 @@ pub enum LockMode {
 /// An advisory lock on a range of a file. It ends with its session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Lock {
-    /// The session of the holder.
     pub session: SessionId,
     /// The holder within its session.
     pub owner: u64,
-    /// The family.
     pub family: LockFamily,
-    /// The mode.
     pub mode: LockMode,
     /// The first byte.
     pub first: u64,
@@ -265,7 +242,6 @@ pub struct Lock {
 /// The right of a session to decide on the `fcntl` and `flock` locks of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Delegation {
-    /// The session.
     pub session: SessionId,
     /// Differs between the session's requests for delegations.
     pub number: u64,
@@ -274,7 +250,6 @@ pub struct Delegation {
 /// Begins or extends a session.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Renewal {
-    /// The session.
     pub session: SessionId,
     /// The time without a renewal after which the session ends: at most an hour, and zero to end it.
     pub timeout_ms: u32,
@@ -303,9 +278,7 @@ pub enum Op {
     },
     /// Moves a name: the inode, both directories, and a replaced inode.
     Rename {
-        /// The old name.
         from: Name,
-        /// The new name.
         to: Name,
         /// Whether an inode that has the new name is removed.
         replace: bool,
@@ -347,7 +320,6 @@ pub enum Op {
     UpdateAt(Subject, Box<Update>, u64),
     /// Like [`Remove`](Self::Remove).
     RemoveBy {
-        /// The name.
         name: Name,
         /// Whether the name must be that of an empty directory.
         is_directory: bool,
@@ -393,7 +365,6 @@ pub struct Outcome {
 pub enum InodeQuery {
     /// No client sends a retired query. They keep the numbers of the following variants.
     Retired1,
-    /// The attributes of an inode.
     Stat(Subject),
     /// The attributes of the inode that has this name.
     Lookup(Name),
@@ -401,7 +372,6 @@ pub enum InodeQuery {
     Open(Subject),
     /// The entries of a directory after this name, at most a [`PAGE`](crate::PAGE).
     Entries(Subject, String),
-    /// The extended attributes of an inode.
     Attributes(Subject),
     /// The lock that stands in the way of this one.
     Conflict(Subject, Lock),
@@ -410,7 +380,6 @@ pub enum InodeQuery {
     Retired2,
     /// The space at an inode.
     Room {
-        /// The inode.
         subject: Subject,
         /// The number of copies of the files that are to be written.
         copies: u8,
@@ -419,7 +388,6 @@ pub enum InodeQuery {
     },
     /// The quotas at or below a directory.
     Quotas(Subject),
-    /// A query about buckets or objects.
     Object(Box<ObjectQuery>),
     Retired3,
     /// Whether the master accepts staged contents from the caller.
@@ -435,11 +403,9 @@ pub enum InodeQuery {
 #[non_exhaustive]
 pub enum InodeAnswer {
     Retired1,
-    /// The attributes.
     Stat(Stat),
     /// The attributes; `None` if the directory has no such name.
     Lookup(Option<Stat>),
-    /// The file.
     Open(Opened),
     /// The number of the directory's parent, and the entries in the order of their names' bytes.
     Entries((InodeId, Vec<(String, Stat)>)),
@@ -450,25 +416,21 @@ pub enum InodeAnswer {
     /// The directory's path, if there is such a directory.
     Snapshotted(Option<String>),
     Retired2,
-    /// The space.
     Room(Room),
     /// The quotas, by the paths of their directories.
     Quotas(Vec<(String, Quota)>),
-    /// The answer about buckets or objects.
     Object(ObjectAnswer),
     Retired3,
     /// Whether the master accepts staged contents.
     MayStage(bool),
     /// The inode; `None` if the directory has no such name.
     OpenName(Option<Opened>),
-    /// The files, each with its delegation.
     Recalls(Vec<(InodeId, Delegation)>),
 }
 
 /// A file as it is when it is opened.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Opened {
-    /// The attributes.
     pub stat: Stat,
     /// The first chunks, by index.
     pub chunks: BTreeMap<u32, Chunk>,

@@ -28,7 +28,6 @@ impl Access {
 impl Command {
     /// An estimate of the memory that the command adds to any state. It is 0 for the commands that
     /// always work beyond the quota, and `usize::MAX` if it depends on the state.
-    #[must_use]
     pub fn max_growth_bytes(&self) -> usize {
         match self {
             Self::Change(_, path, change) => change.max_growth_bytes(path),
@@ -63,7 +62,6 @@ impl Change {
 
 impl Op {
     /// The size of the file contents that the operation puts into the master's memory.
-    #[must_use]
     pub fn contents_bytes(&self) -> usize {
         let contents = match self {
             Self::Make(make) | Self::MakeAt(make, _) => make.update.contents.as_ref(),

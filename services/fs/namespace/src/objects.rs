@@ -39,7 +39,6 @@ use crate::inode::Opened;
 use crate::{InodeId, Layout, Path};
 pub use inheritance::{WITHHELD, is_inherited};
 
-/// The most bytes of a key.
 pub const MAX_KEY_BYTES: usize = 1_024;
 /// The most entries in a page of keys or uploads.
 pub const MAX_PAGE: usize = 1_000;
@@ -62,7 +61,6 @@ pub const BUCKET_MODE: u16 = 0o700;
 /// Time without a write after which a draft is freed, as after the crash of its writer.
 pub(crate) const DRAFT_MS: u64 = 3_600_000;
 
-/// Extended attributes by name.
 pub type Attributes = BTreeMap<String, Bytes>;
 
 /// The name of an object.
@@ -78,9 +76,7 @@ pub struct Key {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Condition {
-    /// The object exists.
     Exists,
-    /// The object does not exist.
     Absent,
     /// The object has this entity tag.
     Has(String),
@@ -118,9 +114,7 @@ impl Body {
 /// An object to store.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Put {
-    /// The name.
     pub key: Key,
-    /// The contents.
     pub body: Body,
     /// The owner of the file, and of new directories above it.
     pub owner: String,
@@ -201,7 +195,6 @@ pub enum ObjectQuery {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum ObjectAnswer {
-    /// The attributes.
     Bucket(Attributes),
     /// The attributes of the bucket, and the object if it exists.
     Get(Attributes, Option<Box<Object>>),
@@ -272,7 +265,6 @@ pub struct StoredPart {
     pub size: u64,
     /// The time of the upload, since 1970.
     pub modified_ms: u64,
-    /// The attributes.
     pub attributes: Attributes,
 }
 

@@ -62,7 +62,6 @@ pub enum Source {
 pub struct Plan {
     /// The number of copies that all members ask for.
     pub copies: u8,
-    /// The members.
     pub members: Vec<(Member, Source)>,
     length: u32,
 }
@@ -91,7 +90,6 @@ pub(crate) fn is_lost(losses: &Losses, handle: Handle, range: &Range<u32>) -> bo
 
 impl Plan {
     /// The layout of the pack's draft. Its chunk size distinguishes it from the drafts of objects.
-    #[must_use]
     pub fn layout(&self) -> Layout {
         Layout { copies: self.copies, chunk_bytes: PACK_BYTES as u32 }
     }
@@ -121,7 +119,6 @@ impl Plan {
 
 impl Namespace {
     /// Whether the oldest logged chunk should move, or the logged chunks fill a pack.
-    #[must_use]
     pub fn is_pack_due(&self) -> bool {
         let logged = self.chunks.logged();
         self.context.has(Feature::Packs)
@@ -130,14 +127,12 @@ impl Namespace {
     }
 
     /// Whether packing the logged chunks would free a useful amount of a full disk.
-    #[must_use]
     pub fn has_logged_bulk(&self) -> bool {
         self.context.has(Feature::Packs)
             && self.chunks.logged().bytes() >= SMALL_PACK_BYTES as usize
     }
 
     /// The next pack of logged chunks.
-    #[must_use]
     pub fn plan_logged_pack(&self) -> Plan {
         let mut plan = Plan::default();
         for (&handle, logged) in self.chunks.logged().iter() {
@@ -195,7 +190,6 @@ impl Namespace {
     }
 
     /// Whether this chunk is being written as a pack, while the state has logged chunks to move.
-    #[must_use]
     pub fn is_new_pack(&self, handle: Handle) -> bool {
         let slot = self.leases.get(handle).and_then(|grant| grant.slot);
         let draft = slot.filter(|(file, index)| *index == 0 && self.objects.is_draft(*file));
@@ -228,14 +222,12 @@ impl Namespace {
     }
 
     /// Like [`plan_dissolving`](Self::plan_dissolving), if no bytes are lost.
-    #[must_use]
     pub fn plan_unpacking(&self) -> Option<Leftovers> {
         self.plan_dissolving(&Losses::new())
     }
 
     /// A pack that has lost bytes, is mostly deleted or is very small, if the log has room for its
     /// members.
-    #[must_use]
     pub fn plan_dissolving(&self, losses: &Losses) -> Option<Leftovers> {
         // A repair copies a whole chunk, so it heals a pack only if every byte is left somewhere.
         let has_loss = |pack: &Chunk| is_lost(losses, pack.handle, &(0..pack.length));
@@ -250,7 +242,6 @@ impl Namespace {
     }
 
     /// The pack with the most deleted bytes, among those that are worth dissolving while space is short.
-    #[must_use]
     pub fn plan_reclaiming(&self, losses: &Losses) -> Option<Leftovers> {
         let packs = self.packs(losses).map(|(pack, used)| (pack.length.saturating_sub(used), pack));
         let packs = packs.filter(|(dead_bytes, pack)| *dead_bytes > pack.length / DEAD_PARTS);

@@ -21,17 +21,14 @@ pub const PAGE: usize = 500;
 /// A read-only request. Each variant has an [`Answer`] of the same name.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Query {
-    /// The status of the file or directory at this path.
     Status(Path),
     /// The entries of this directory, after this name.
     Entries(Path, String),
-    /// The usage of the tree at this path.
     Usage(Path),
     /// The locations of this file's chunks, from this index on.
     Chunks(InodeId, u32),
     /// The deletions at or below this path, from this number on.
     Trash(Path, u64),
-    /// The list of chunk servers.
     Servers,
     /// The chunks that this server should hold, from this handle on.
     Holdings(NodeId, Handle),
@@ -47,9 +44,7 @@ pub enum Query {
     Survey,
     /// The usage of the trash that was deleted at or below this path.
     TrashUsage(Path),
-    /// A query about an inode.
     Inode(InodeQuery),
-    /// A query about disks.
     Disk(DiskQuery),
     /// The current state of these chunks, at most a [`PAGE`].
     Locate(Vec<Handle>),
@@ -58,11 +53,9 @@ pub enum Query {
 /// The answer to the [`Query`] of the same name.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Answer {
-    /// The status of one file or directory.
     Status(Status),
     /// In the order of the names' bytes.
     Entries(Vec<(String, Status)>),
-    /// The usage of a tree.
     Usage(Usage),
     /// The file's length, and its chunks by index, with the holders that are up first. Holes are absent.
     Chunks((u64, BTreeMap<u32, Chunk>)),
@@ -78,15 +71,12 @@ pub enum Answer {
     Repairs(Vec<Lease>),
     /// The leader has received the roster.
     Roster,
-    /// The reports of all servers.
     Reports(Reports),
     /// The survey of the whole file system.
     Survey(Box<Survey>),
     /// The sum over the deleted trees.
     TrashUsage(Usage),
-    /// The answer about an inode.
     Inode(Result<Box<InodeAnswer>, InodeError>),
-    /// The answer about disks.
     Disk(DiskAnswer),
     /// For each handle, the chunk if a file has it. A handle that was never issued has a chunk
     /// without holders, whose stamp no replica has.
@@ -129,7 +119,6 @@ impl Status {
 pub struct Usage {
     /// The number of directories, including the tree's root.
     pub directories: u64,
-    /// The number of files.
     pub files: u64,
     /// The sum of their lengths, and of those of the parts of open uploads.
     pub bytes: u64,
@@ -144,7 +133,6 @@ pub struct Deleted {
     pub number: u64,
     /// The path before the deletion.
     pub path: Path,
-    /// The status of the deleted file or directory.
     pub status: Status,
 }
 
@@ -181,7 +169,6 @@ pub struct Holdings {
 
 impl Holdings {
     /// Whether the master has no use for the replica of this chunk, which is not below the range.
-    #[must_use]
     pub fn disowns(&self, handle: Handle) -> bool {
         self.next.is_none_or(|next| handle < next)
             && self.held.binary_search_by_key(&handle, |chunk| chunk.handle).is_err()
@@ -192,18 +179,15 @@ impl Holdings {
 /// The replication health of all chunks, including those in the trash.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub struct Health {
-    /// The number of chunks.
     pub chunks: u64,
     /// Chunks with fewer intact copies on live servers than requested. The request is capped at the
     /// number of servers.
     pub under_replicated: u64,
     /// Chunks without an intact copy on a live server.
     pub unavailable: u64,
-    /// Each server.
     pub servers: SmallMap<NodeId, ServerHealth>,
 }
 
-/// The health of a chunk server.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ServerHealth {
     /// The server's address and state.

@@ -273,7 +273,6 @@ impl Namespace {
         self.tree.inode_count()
     }
 
-    /// The number of chunks.
     pub fn chunk_count(&self) -> usize {
         self.chunks.len()
     }

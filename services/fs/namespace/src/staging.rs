@@ -23,7 +23,6 @@ use crate::{Done, InodeId, Layout, Namespace};
 /// An empty draft, and the lease of its first chunk. Both expire after a minute.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Spare {
-    /// The draft.
     pub draft: InodeId,
     /// The lease, whose base is the empty chunk.
     pub lease: Lease,
@@ -85,7 +84,6 @@ impl From<Destination> for Op {
 
 impl Op {
     /// The change of objects that the operation makes, by itself or with staged contents.
-    #[must_use]
     pub fn object_op(&self) -> Option<&ObjectOp> {
         match self {
             Self::Object(op) => Some(op),

@@ -40,7 +40,6 @@ enum Condition {
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Affected {
-    /// The number of chunks.
     pub chunks: u64,
     /// The number of files, including those in snapshots and in the trash.
     pub files: u64,

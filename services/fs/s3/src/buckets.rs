@@ -105,7 +105,6 @@ impl Gateway {
         self.bucket_attributes(&bucket).await
     }
 
-    /// Sets or removes one of a bucket's settings.
     pub(crate) async fn configure(
         &self,
         mut call: Call,

@@ -41,7 +41,6 @@ const SMALL_XML_BYTES: usize = 16 << 10;
 /// Scripts run, but in an origin of their own, even if a proxy serves the console under the same name.
 const SANDBOX: &str = "sandbox allow-scripts allow-forms allow-popups allow-downloads";
 
-/// The metrics of the service on one node.
 #[derive(Clone, Default)]
 pub(crate) struct Counters {
     requests: Counter,

@@ -30,7 +30,6 @@ struct Listed {
     next: Option<String>,
 }
 
-/// The size of a page that was asked for.
 pub(crate) fn page_size(max: Option<i32>) -> S3Result<usize> {
     let max = max.map_or(Ok(MAX_PAGE), usize::try_from);
     max.map(|max| max.min(MAX_PAGE))

@@ -5,7 +5,6 @@ use s3s::{S3Result, s3_error};
 use serde::{Deserialize, Serialize};
 use synod_fs_client::objects::Attributes;
 
-/// The name of the attribute.
 pub(crate) const NAME: &str = "s3.headers";
 /// The attribute with an `Expires` that is not in the usual form. A node that does not know it gives
 /// the date with the same meaning.

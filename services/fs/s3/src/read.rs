@@ -222,7 +222,6 @@ impl Gateway {
         Ok((object.ok_or_else(no_key)?, !has_right))
     }
 
-    /// The bytes of a range of an object.
     pub(crate) async fn contents(
         &self,
         object: Object,

@@ -86,7 +86,6 @@ pub(crate) struct Received {
     pub(crate) sum: Option<Sum>,
 }
 
-/// The bytes of a request, with errors in S3's terms.
 pub(crate) fn body_of(body: Option<StreamingBlob>) -> impl Stream<Item = S3Result<Bytes>> + Unpin {
     futures_util::stream::iter(body)
         .flatten()

@@ -17,7 +17,6 @@ pub(crate) static PROFILE: Profile = Profile {
     ..Profile::new("s3")
 };
 
-/// The S3 API as a service of a node.
 pub static DECLARATION: Service = Service {
     check_settings: |file| Ok(Settings::of(file).map(drop)?),
     startup_text: Some(startup_text),

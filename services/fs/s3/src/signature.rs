@@ -34,7 +34,6 @@ pub(crate) fn is_claimed(head: &Parts) -> bool {
     head.headers.contains_key(AUTHORIZATION) || parameter(head, SIGNATURE).is_some()
 }
 
-/// The signature that a request claims.
 pub(crate) struct Signature {
     pub(crate) signer: Signer,
     signed_headers: Vec<String>,

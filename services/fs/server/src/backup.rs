@@ -82,7 +82,6 @@ pub(crate) fn save_stopped<'a>(
     })
 }
 
-/// The state of one backup or restore.
 struct Files {
     client: Client,
     /// The HTTP addresses of the nodes.

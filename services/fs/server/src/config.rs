@@ -52,7 +52,6 @@ impl Default for Config {
 
 impl Config {
     /// Reads the settings of the node whose data is in `dir`.
-    /// The error is a message for the operator if the file is unreadable or invalid.
     pub(crate) fn read(dir: &Path) -> Result<Self, String> {
         let bounded = |file: File| io::read_to_string(file.take(MAX_FILE_BYTES as u64 + 1));
         let config = match File::open(dir.join(FILE)).and_then(bounded) {

@@ -29,7 +29,6 @@ const WARNING_TIME: Duration = Duration::from_hours(24);
 /// Maximum number of files that are counted, and listed.
 const MAX_FILES: usize = 10_000;
 
-/// The files that were found damaged since the start.
 #[derive(Default)]
 pub(crate) struct DamageLog {
     found: Mutex<Found>,

@@ -11,7 +11,6 @@ use tokio::time::sleep;
 
 use crate::master::Master;
 
-/// Interval between the searches for abandoned drafts.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(crate) async fn delete_abandoned(master: Arc<Master>, client: Client) {

@@ -26,7 +26,6 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of nodes, and of disks, that a message names.
 const MAX_NAMED: usize = 20;
 
-/// The [`Lifecycle`] of a [`FileServer`](crate::FileServer).
 pub(crate) struct FileLifecycle {
     node: Arc<Node>,
     master: Arc<Master>,

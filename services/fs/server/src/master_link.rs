@@ -42,7 +42,6 @@ impl MasterLink {
         self.local.as_deref()
     }
 
-    /// The connections to the leader and the other chunk servers.
     pub(crate) fn links(&self) -> &Links {
         self.client.links()
     }

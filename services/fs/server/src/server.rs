@@ -42,7 +42,6 @@ const MAX_READING_BYTES: usize = 128 << 20;
 /// Time allowed for in-flight requests when the node stops.
 const DRAIN: Duration = Duration::from_secs(1);
 
-/// The running file system of one member.
 pub(crate) struct FileServer {
     node: Arc<Node>,
     master: Arc<Master>,
@@ -107,7 +106,6 @@ impl FileServer {
         self.node.client.clone()
     }
 
-    /// The server's part in operator commands.
     pub(crate) fn lifecycle(&self) -> FileLifecycle {
         FileLifecycle::new(self.node.clone(), self.master.clone())
     }
@@ -127,7 +125,6 @@ impl FileServer {
             )
     }
 
-    /// The routes of the console's page.
     pub(crate) fn console(&self, s3: console::S3) -> Router {
         console::routes(Console { master: self.master.clone(), client: self.client(), s3 })
     }

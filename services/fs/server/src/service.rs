@@ -11,7 +11,6 @@ use crate::master::Master;
 use crate::yielding::Yielding;
 use crate::{Config, FileLifecycle, FileServer, Store, console};
 
-/// The file system as a service of a node.
 pub static DECLARATION: Service = Service {
     offline: Offline::of::<FileLifecycle>(),
     volumes: |dir| {

@@ -12,7 +12,6 @@ use tokio::time::sleep;
 
 use crate::master::Master;
 
-/// Interval between two looks at the draining disks.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// Time without a moved chunk after which a drain counts as stuck.
 pub(crate) const STUCK_TIME: Duration = Duration::from_secs(60);

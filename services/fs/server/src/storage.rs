@@ -67,7 +67,6 @@ pub struct StorageOptions {
     pub tls: Option<Tls>,
 }
 
-/// The reason why a storage node cannot start or go on.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StorageError {
@@ -87,7 +86,6 @@ pub enum StorageError {
 
 impl StorageOptions {
     /// Checks the options without looking at the network or at the contents of a disk.
-    /// Fails with [`StorageError::Options`].
     pub fn check(&self) -> Result<(), StorageError> {
         let invalid = |why: String| Err(StorageError::Options(why));
         if !(1..=MAX_DISKS).contains(&self.disks.len()) {
@@ -138,7 +136,6 @@ impl StorageOptions {
     }
 }
 
-/// A storage node whose disks are starting or running.
 pub struct StorageNode {
     disks: usize,
     endings: mpsc::UnboundedReceiver<Ending>,

@@ -36,7 +36,6 @@ const DEFAULT_RESERVE_BYTES: u64 = 512 << 20;
 /// The number of locks that all chunks share. A prime, since handles come in strides.
 const LOCKS: usize = 1_021;
 
-/// The replicas of one chunk server.
 pub(crate) struct Store {
     directory: ChunkDirectory,
     /// Set while the [`Ownership`] of this owner is unproven. No replica is served or changed meanwhile.

@@ -31,7 +31,6 @@ const NOTHING_LOST: &str = "No Committed Write Is Lost";
 /// Maximum virtual time for each stage of the preparation.
 const PREPARATION: Duration = Duration::from_secs(30);
 
-/// The system `fs`.
 pub static LAB: Spec = Spec {
     title: "File system",
     group: "Services",

@@ -61,7 +61,6 @@ impl World {
         (network.late_ppm, network.loss_ppm) = (draw(self.mix.late), draw(self.mix.session_loss));
     }
 
-    /// The label of a request about a chunk.
     pub(crate) fn label(&self, kind: &'static str, handle: Handle) -> Label {
         let detail = self.stage.as_ref().map(|_| format!(" {}", self.chunk_name(handle)));
         Label { kind, detail: detail.unwrap_or_default() }

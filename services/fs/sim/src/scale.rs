@@ -24,7 +24,6 @@ const CHUNK_MS: u64 = 640;
 const CAPACITY_BYTES: u64 = 1 << 40;
 const DISKS_PER_HOST: u64 = 2;
 
-/// The result of [`repair_lost_disk`].
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct RepairTime {

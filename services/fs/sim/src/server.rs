@@ -112,7 +112,6 @@ impl ChunkServer {
         if self.world.stage.is_some() { &LAB_PAUSES } else { &SEEDED_PAUSES }
     }
 
-    /// Adds an action of this server to the narration.
     pub(crate) fn narrate(&self, action: fmt::Arguments<'_>) {
         self.world.narrate(format_args!("Server {} {action}", self.id.0));
     }

@@ -41,7 +41,6 @@ pub(crate) struct World {
     pub(crate) tasks: Scheduler,
     pub(crate) network: RefCell<Network>,
     pub(crate) disks: RefCell<SmallMap<NodeId, Disk>>,
-    /// The chunk servers that are up.
     pub(crate) running: RefCell<SmallMap<NodeId, Rc<ChunkServer>>>,
     pub(crate) roster: RefCell<Roster>,
     pub(crate) checker: RefCell<Checker>,
@@ -108,7 +107,6 @@ impl World {
         self.last_number.get()
     }
 
-    /// A random number in `0..bound`.
     pub(crate) fn below(&self, bound: u64) -> u64 {
         self.rng.borrow_mut().below(bound)
     }
@@ -131,7 +129,6 @@ impl World {
         self.tasks.sleep(Duration::from_millis(time_ms)).await;
     }
 
-    /// Counts a coverage point if `is_reached`.
     pub(crate) fn cover(&self, is_reached: bool, point: &'static str) {
         self.points.borrow_mut().extend((is_reached && self.stage.is_none()).then_some(point));
     }

@@ -11,7 +11,6 @@ use crate::{Error, Health};
 pub const MAX_NAME_BYTES: usize = 64;
 /// The longest value: a fact travels in one datagram.
 pub const MAX_VALUE_BYTES: usize = 768;
-/// Maximum number of facts per member.
 pub const MAX_FACTS: usize = 256;
 
 /// A member as the local node knows it.

@@ -40,7 +40,6 @@ pub(crate) enum Body {
     },
 }
 
-/// The reason why a datagram was dropped.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unreadable {
     #[error("it has {0} bytes, and at most {MAX_DATAGRAM_BYTES} are allowed")]

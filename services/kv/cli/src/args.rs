@@ -198,12 +198,10 @@ pub(crate) struct PrefixArgs {
     prefix: Option<Option<String>>,
 }
 
-/// A value as it was typed.
 fn value(typed: &str) -> Result<Bytes, Infallible> {
     Ok(Bytes::copy_from_slice(typed.as_bytes()))
 }
 
-/// The selected keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Keys {
     One(String),

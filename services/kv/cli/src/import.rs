@@ -213,7 +213,6 @@ struct Loader<'a> {
     source: &'a Source<'a>,
     kv: &'a KvClient,
     import: u64,
-    /// The leases that have been loaded.
     leases: BTreeSet<LeaseId>,
 }
 

@@ -16,7 +16,6 @@ use synod_kit::command::Command;
 
 pub use servers::Servers;
 
-/// The service's entries for the test tools.
 pub static KIT: Kit = Kit {
     simulations: &[(10, synod_kv_sim::SUBJECTS)],
     sim_commands: &[(10, MIT)],

@@ -242,7 +242,6 @@ async fn compact(kv: &KvClient, revision: u64, json: bool) -> Result<Exit> {
     Ok(Exit::Done)
 }
 
-/// Deletes all keys with this prefix.
 async fn delete_all(kv: &KvClient, prefix: String, if_exists: bool, json: bool) -> Result<Exit> {
     if prefix.is_empty() {
         return Err(Failure::usage(

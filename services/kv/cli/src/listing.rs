@@ -13,7 +13,6 @@ use synod_kv_core::limits::{MAX_KEY_BYTES, MAX_RANGE_ENTRIES};
 use super::args::Keys;
 use super::entry_as_json;
 
-/// Runs `kv range`.
 pub(super) async fn range(
     kv: &KvClient,
     first: Keys,
@@ -39,7 +38,6 @@ pub(super) async fn range(
     Ok(Exit::Done)
 }
 
-/// Runs `kv keys`.
 pub(super) async fn keys(
     kv: &KvClient,
     text: String,
@@ -75,7 +73,6 @@ fn bounds(prefix: Bytes) -> (Bytes, Option<Bytes>) {
     }
 }
 
-/// The output format of the entries of a range.
 #[derive(Clone, Copy)]
 pub(super) struct Format {
     pub(super) keys_only: bool,

@@ -37,7 +37,6 @@ mod nested;
 pub(crate) use nested::{parse_lease, parse_nested};
 
 /// Parses the transaction in `text`.
-/// Fails with [`Mistake`] if the syntax is invalid.
 pub(crate) fn parse(text: &str) -> Result<Txn, Mistake> {
     let mut txn = Txn::default();
     let mut section = None;
@@ -77,7 +76,6 @@ enum Section {
     Else,
 }
 
-/// A syntax error in a transaction, with its line number.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("line {line}: {what}")]
 pub(crate) struct Mistake {
@@ -85,7 +83,6 @@ pub(crate) struct Mistake {
     what: ErrorMessage,
 }
 
-/// A word of a line.
 struct Word {
     text: Vec<u8>,
     /// Words in quotes are never flags.

@@ -25,7 +25,6 @@ use synod_tls::{Connector, Tls};
 /// Time that nodes have for their health. They give each service two seconds.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The health of each node that reported one.
 type Healths = SmallMap<NodeId, NodeHealth>;
 
 /// The arguments of `synod status`.
@@ -38,7 +37,6 @@ pub struct StatusArgs {
     pub(crate) cluster: ClusterArgs,
 }
 
-/// Runs the command.
 pub async fn run(args: StatusArgs) -> Result<Exit> {
     let json = args.cluster.json;
     let target = args.cluster.target()?;

@@ -17,7 +17,6 @@ use crate::script;
 use super::entry_as_json;
 use super::lease::format_id;
 
-/// A parsed transaction.
 #[derive(Debug)]
 pub(crate) enum Script {
     /// A transaction that nodes of every release can apply.

@@ -10,7 +10,6 @@ use crate::message::Record;
 use crate::mvcc::{LeaseId, NO_LEASE};
 use crate::tree::Tree;
 
-/// The keys that have a lease.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Attachments {
     /// No tree is empty.
@@ -19,7 +18,6 @@ pub(crate) struct Attachments {
 }
 
 impl Attachments {
-    /// The number of keys of all leases.
     pub(crate) fn len(&self) -> usize {
         self.len
     }

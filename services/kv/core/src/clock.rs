@@ -38,10 +38,8 @@ pub struct Clock {
     leases: LeaseTimers,
 }
 
-/// The timers of [`Clock`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ClockTimer {
-    /// The next tick is due.
     Tick,
     /// The timers of leases need attention.
     Leases,
@@ -84,7 +82,6 @@ impl Clock {
         }
     }
 
-    /// Does the work of a timer that has fired.
     pub fn fired(&mut self, store: &Store, timer: ClockTimer, orders: &mut Orders<ClockTimer>) {
         match timer {
             ClockTimer::Tick => self.tick(store, orders),
@@ -143,7 +140,6 @@ fn tick(elapsed: Duration) -> Bytes {
     encode_command(&Command::Tick { elapsed_ms: elapsed.as_millis() as u64 })
 }
 
-/// Encodes a command for the log.
 pub fn encode_command(command: &Command) -> Bytes {
     let mut bytes = Vec::new();
     synod_codec::encode(command, &mut bytes);

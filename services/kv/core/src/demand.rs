@@ -33,7 +33,6 @@ pub struct Demand {
 
 impl Demand {
     /// The demand of an encoded [`Command`]. A write of one key is not decoded.
-    #[must_use]
     pub fn of_command(command: &[u8]) -> Self {
         // The variant indexes of `message::Op`.
         const PUT: u8 = 0;
@@ -54,8 +53,6 @@ impl Demand {
         }
     }
 
-    /// The demand of `write`.
-    #[must_use]
     pub fn of_write(write: &Write) -> Self {
         let mut demand = Self::default();
         match write {
@@ -128,7 +125,6 @@ impl Store {
     /// examines a small multiple of `max_keys`, so a result above that is only a lower bound.
     ///
     /// Returns `None` if comparisons and unbounded reads alone examine more than `max_keys` keys.
-    #[must_use]
     pub fn work(&self, command: &[u8], max_keys: usize) -> Option<usize> {
         let mut tally =
             Tally { keys: &self.keys, budget: Budget(max_keys), max_keys, other_work: 0 };
@@ -149,7 +145,6 @@ impl Store {
 
     /// Whether an encoded command may delete more than `max_keys` keys, or adds a key to a lease that
     /// has as many. Both branches of a transaction count. A revocation is never too large.
-    #[must_use]
     pub fn has_too_many_keys(&self, command: &[u8], max_keys: usize) -> bool {
         if self.keys() < max_keys {
             return false;
@@ -186,8 +181,6 @@ impl Store {
         }
     }
 
-    /// The number of keys that have a lease.
-    #[must_use]
     pub fn leased_keys(&self) -> usize {
         self.keys.leases.attached.len()
     }

@@ -82,7 +82,6 @@ impl History {
         self.chunks.back()?.events.last().map(Event::revision)
     }
 
-    /// Drops the events up to `revision`.
     pub(crate) fn compact(&mut self, revision: Revision) {
         self.compacted = self.compacted.max(revision);
         let is_old = |event: &Event| event.revision() <= revision;

@@ -288,7 +288,6 @@ impl Keys {
     }
 }
 
-/// Checks the length of a key.
 pub(crate) fn check_key(key: &[u8]) -> Result<(), Rejected> {
     match key.len() {
         1..=MAX_KEY_BYTES => Ok(()),
@@ -296,7 +295,6 @@ pub(crate) fn check_key(key: &[u8]) -> Result<(), Rejected> {
     }
 }
 
-/// Checks the length of a value.
 pub(crate) fn check_value(size_bytes: usize) -> Result<(), Rejected> {
     match size_bytes {
         ..=MAX_VALUE_BYTES => Ok(()),

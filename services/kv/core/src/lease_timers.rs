@@ -53,7 +53,6 @@ pub enum LeaseRequest {
     Describe(LeaseId),
 }
 
-/// The timer of one lease.
 #[derive(Clone, Copy, Debug)]
 struct Timer {
     deadline: Instant,

@@ -23,7 +23,6 @@ use crate::mvcc::{Error, LeaseId, LeaseInfo, NO_LEASE, Output};
 use crate::reads::Budget;
 use crate::tree::Tree;
 
-/// All leases.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Leases {
     pub(crate) table: OrdMap<LeaseId, Lease>,
@@ -31,7 +30,6 @@ pub(crate) struct Leases {
     pub(crate) fence: Option<Fence>,
 }
 
-/// One lease.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Lease {
     pub(crate) ttl_s: u64,

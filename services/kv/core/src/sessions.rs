@@ -42,7 +42,6 @@ impl From<Outcome> for Response {
     }
 }
 
-/// All open sessions, and replicated time.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Sessions {
     clock_ms: u64,
@@ -53,7 +52,6 @@ pub(crate) struct Sessions {
     size_bytes: usize,
 }
 
-/// One open session.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Session {
     pub(crate) lease_ms: u64,
@@ -113,7 +111,6 @@ impl Sessions {
         Ok(result)
     }
 
-    /// Ends the session.
     pub(crate) fn close(&mut self, id: SessionId) -> Result<(), Rejected> {
         let session = self.table.remove(&id).ok_or(Rejected::NoSession)?;
         self.size_bytes -= session.size_bytes();
@@ -146,7 +143,6 @@ impl Sessions {
         idle.into_iter().take(surplus).map(|(_, id)| id).collect()
     }
 
-    /// The size of all cached responses.
     pub(crate) fn size_bytes(&self) -> usize {
         self.size_bytes
     }
@@ -184,7 +180,6 @@ impl Sessions {
         self.table.iter().map(|(id, session)| (*id, &**session))
     }
 
-    /// Adds an open session.
     pub(crate) fn insert(&mut self, id: SessionId, mut session: Session) {
         session.kept_bytes = session.answers.iter().map(|(_, outcome)| large_bytes(outcome)).sum();
         self.size_bytes += session.size_bytes();
@@ -215,7 +210,6 @@ impl Session {
         }
     }
 
-    /// Looks up the status of a command number.
     pub(crate) fn known(&self, number: u64, rules: Without) -> Known {
         if number < self.answered_below {
             return Known::Acknowledged;
@@ -238,7 +232,6 @@ impl Session {
         }
     }
 
-    /// Keeps the answer to the command with this number.
     pub(crate) fn keep(&mut self, number: u64, outcome: Outcome) {
         self.kept_bytes += large_bytes(&outcome);
         match self.position(number) {

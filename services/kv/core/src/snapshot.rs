@@ -87,7 +87,6 @@ struct Trailer {
     counts: [usize; 3],
 }
 
-/// The pieces that describe `store`.
 pub(crate) fn write(store: &Store) -> impl Iterator<Item = Bytes> {
     let sessions = store
         .sessions

@@ -22,7 +22,6 @@ use crate::sessions::{Known, Outcome, Sessions};
 use crate::snapshot;
 use crate::wire;
 
-/// The store: its keys and its sessions.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Store {
     pub(crate) rules: Without,
@@ -33,7 +32,6 @@ pub struct Store {
 }
 
 impl Store {
-    /// An empty store.
     pub fn new() -> Self {
         Self::default()
     }
@@ -82,12 +80,10 @@ impl Store {
         self.keys.history.take_dropped()
     }
 
-    /// The number of keys.
     pub fn keys(&self) -> usize {
         self.keys.records.len()
     }
 
-    /// The number of leases.
     pub fn leases(&self) -> usize {
         self.keys.leases.table.len()
     }
@@ -98,7 +94,6 @@ impl Store {
     }
 
     /// Answers `read`. This may take as long as a few passes over all keys.
-    /// Errors: see [`mvcc::Error`].
     pub fn evaluate(&self, read: &Read) -> Reply {
         self.evaluate_within(read, self.keys.full_budget().0)
     }
@@ -121,7 +116,6 @@ impl Store {
         self.keys.history.build_large_indexes();
     }
 
-    /// The number of open sessions.
     pub fn sessions(&self) -> usize {
         self.sessions.len()
     }

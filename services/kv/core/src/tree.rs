@@ -44,7 +44,6 @@ struct Leaf<V> {
     entries: Vec<(Key, V)>,
 }
 
-/// The result of inserting into a node.
 struct Inserted<V> {
     old: Option<V>,
     /// The new right sibling and its first key, if the node was split.
@@ -68,7 +67,6 @@ impl<V> Tree<V> {
         }
     }
 
-    /// The last key.
     pub(crate) fn last(&self) -> Option<&Key> {
         let mut node = &*self.root;
         loop {
@@ -138,7 +136,6 @@ impl<V: Clone> Tree<V> {
         old
     }
 
-    /// Removes a key and returns its value.
     pub(crate) fn remove(&mut self, key: &Key) -> Option<V> {
         // Look up first, to avoid copying a shared path when the key is absent.
         self.get(key)?;
@@ -238,7 +235,6 @@ impl<V> Leaf<V> {
         Self { tags, entries }
     }
 
-    /// The index of `key`, if present.
     #[inline]
     fn find(&self, key: &Key) -> Option<usize> {
         let tag = u64::from(key.tag()) * LOW_BITS;

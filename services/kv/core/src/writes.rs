@@ -111,7 +111,6 @@ impl Keys {
         Ok(Output::Put { prev: old })
     }
 
-    /// Deletes keys at the next revision.
     pub(crate) fn delete_range(&mut self, Delete { keys, prev }: &Delete) -> Output {
         let mut removed = Vec::new();
         let first = self.within(keys).next().map(|record| Key::from(&record.key));

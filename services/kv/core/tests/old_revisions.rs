@@ -8,7 +8,6 @@ use synod_kv_core::mvcc::{
 
 use crate::client::{Log, bytes};
 
-/// The number of keys in the random test.
 const KEYS: u64 = 600;
 
 fn put_all(log: &mut Log, keys: impl Iterator<Item = String>) {

@@ -58,7 +58,6 @@ struct Report {
 
 /// Makes the node in `node_dir` take part in an adoption when it starts. `directory` was read from
 /// the parent of the node's directory, with its log in `wal_dir`.
-/// Fails if the file cannot be written.
 pub fn prepare_adoption(
     node_dir: &Path,
     directory: &Directory,
@@ -99,7 +98,6 @@ impl Adoption {
     }
 }
 
-/// The reason why the adoption is not complete yet.
 enum Obstacle {
     Waiting(&'static str),
     Failed(String),

@@ -65,7 +65,6 @@ impl Api {
     }
 }
 
-/// The other side of a connection.
 pub(crate) struct Peer {
     pub(crate) origin: Origin,
     pub(crate) buffers: Buffers,
@@ -111,7 +110,6 @@ impl Peer {
     }
 }
 
-/// The context of a single method call.
 #[derive(Clone)]
 pub(crate) struct Call {
     pub(crate) api: Arc<Api>,

@@ -26,7 +26,6 @@ use crate::{Code, Status};
 /// The window of the connection. Its size keeps unread streams from blocking the others.
 const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
 
-/// A connection to one server. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Client {
     connection: SendRequest<Bytes>,
@@ -37,13 +36,11 @@ pub struct Client {
 
 impl Client {
     /// Connects to `host:port` or `http://host:port`, without TLS.
-    /// Fails if the server cannot be reached.
     pub async fn connect(endpoint: &str) -> io::Result<Self> {
         Self::connect_with(&Connector::default(), endpoint).await
     }
 
     /// Connects with the certificates of `connector`.
-    /// Fails if the server cannot be reached, or the TLS handshake fails.
     pub async fn connect_with(connector: &Connector, endpoint: &str) -> io::Result<Self> {
         let authority = connector.host_and_port(endpoint)?.parse().map_err(io::Error::other)?;
         let stream = connector.connect_http2(endpoint).await?;
@@ -114,7 +111,6 @@ impl From<h2::Error> for Status {
     }
 }
 
-/// The sending half of a streaming call.
 #[derive(Debug)]
 pub struct Sender<M> {
     stream: SendStream<Bytes>,

@@ -23,7 +23,6 @@ const ELEMENT_BYTES: usize = 256;
 
 const MALFORMED: Status = Status::constant(Code::Internal, "grpc: error unmarshalling request");
 
-/// Decodes a client's request.
 pub(crate) fn decode<M: Message>(bytes: Bytes) -> Result<M, Status> {
     memory_bytes(M::schema(), &bytes, MAX_TXN_ACTIONS)?;
     framing::decode(bytes)

@@ -66,7 +66,6 @@ fn methods() -> Vec<Method> {
 static METHODS: LazyLock<BTreeMap<&str, Method>> =
     LazyLock::new(|| methods().into_iter().map(|method| (method.path, method)).collect());
 
-/// The method with this gRPC path.
 pub(crate) fn method(path: &str) -> Option<&'static Method> {
     METHODS.get(path)
 }

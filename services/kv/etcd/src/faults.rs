@@ -19,7 +19,6 @@ fn refusal(fault: Unfit) -> Status {
 }
 
 impl Api {
-    /// The verdict on the store.
     pub(crate) fn health(&self) -> &Health {
         self.store.group().health()
     }

@@ -41,13 +41,11 @@ mod wal;
 /// The reason why etcd's files cannot be read. Each variant names the file.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The operating system reported an error.
     #[error("cannot read {0}: {1}")]
     Io(PathBuf, io::Error),
     /// A running etcd has locked the file.
     #[error("{0} is in use; stop etcd first")]
     InUse(PathBuf),
-    /// The file is damaged or cut short.
     #[error("{0} is damaged: {1}")]
     Damaged(PathBuf, String),
     /// The file is intact, but holds something that synod cannot keep.
@@ -90,7 +88,6 @@ pub struct Position {
     index: u64,
 }
 
-/// The data directory of a member of etcd.
 pub struct Directory {
     /// etcd's id of the cluster.
     pub cluster: u64,
@@ -115,7 +112,6 @@ impl Directory {
 }
 
 /// Reads a file of `etcdctl snapshot save`, or a copy of `member/snap/db`.
-/// Fails with [`Error`]
 pub fn read_snapshot(path: &Path) -> Result<Contents, Error> {
     let bolt = Bolt::open(path)?;
     bolt.verify_checksum()?;
@@ -126,7 +122,6 @@ pub fn read_snapshot(path: &Path) -> Result<Contents, Error> {
 ///
 /// All entries of the log are applied. A member may not have learned that its last ones were
 /// committed, so each may have been acknowledged.
-/// Fails with [`Error`]
 pub fn read_directory(dir: &Path, wal_dir: Option<&Path>) -> Result<Directory, Error> {
     let snap_dir = dir.join(ETCD_DIR).join("snap");
     let wal_dir = wal_dir.map_or_else(|| dir.join(ETCD_DIR).join("wal"), Path::to_owned);
@@ -176,7 +171,6 @@ pub fn read_directory(dir: &Path, wal_dir: Option<&Path>) -> Result<Directory, E
 
 /// A number that changes whenever etcd runs on the data directory `dir`, or its files are
 /// replaced. `None` if it has no database.
-/// Fails with [`Error`]
 pub fn fingerprint(dir: &Path) -> Result<Option<u64>, Error> {
     let path = dir.join(ETCD_DIR).join("snap/db");
     path.exists().then(|| Bolt::open(&path)?.fingerprint()).transpose()

@@ -49,7 +49,6 @@ const MAX_HEAD_BYTES: usize = 16 << 10;
 /// Time for which a closing connection waits for its client.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The handler of a connection's requests.
 pub(crate) trait Service {
     type Response: Response;
 

@@ -18,11 +18,9 @@ use crate::server::{Etcd, is_http2, refusal};
 /// Time that a new connection has for its handshake and its first bytes.
 const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A listening socket, and what it serves.
 #[derive(Clone, Debug)]
 pub struct Listener {
     pub socket: Arc<std::net::TcpListener>,
-    /// The requests that are served.
     pub offer: Offer,
     /// Whether connections without TLS are served.
     pub allows_plain: bool,
@@ -30,12 +28,10 @@ pub struct Listener {
     pub allows_tls: bool,
 }
 
-/// The requests that a [`Listener`] serves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Offer {
     /// gRPC, the gateway, metrics and probes.
     Everything,
-    /// gRPC.
     Grpc,
     /// The gateway, metrics and probes.
     Http,

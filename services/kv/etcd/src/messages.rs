@@ -3,8 +3,6 @@
 //!
 //! Each message has a [`Schema`], from which the gateway converts between JSON and protobuf.
 
-#![allow(missing_docs, reason = "etcd's API reference documents the messages")]
-
 #[macro_use]
 mod schema;
 

@@ -16,7 +16,6 @@ use crate::limits::{MAX_REQUEST_BYTES, MAX_STREAMS, MESSAGE_ALLOWANCE_BYTES};
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Options {
-    /// The members as the node's configuration describes them.
     pub members: SmallMap<NodeId, MemberInfo>,
     /// Whether this node's entry in `members` is to be stored for the other members, whose
     /// configurations lack its client URLs.
@@ -38,11 +37,8 @@ pub struct Options {
     pub max_request_bytes: usize,
     /// Maximum number of operations in a transaction. The store's own limit applies too.
     pub max_txn_ops: usize,
-    /// Maximum number of concurrent calls on a connection.
     pub max_streams: u32,
-    /// Whether the JSON gateway is served.
     pub has_gateway: bool,
-    /// Whether the duration of calls is measured.
     pub times_calls: bool,
     /// Whether some certificates of clients are accepted at the peer port too.
     pub peers_trust_clients: bool,
@@ -102,20 +98,16 @@ impl Options {
     }
 }
 
-/// The name and the addresses of a member.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct MemberInfo {
     pub name: String,
-    /// The URLs at which other members reach it.
     pub peer_urls: Vec<String>,
-    /// The URLs at which clients reach it.
     pub client_urls: Vec<String>,
 }
 
 /// The connections that may call the API. Each level includes the demands of those before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Admission {
-    /// Any connection.
     Any,
     /// Connections with TLS.
     Tls,
@@ -125,7 +117,6 @@ pub enum Admission {
     CertificateAsUser,
 }
 
-/// The history that automatic compaction keeps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Retention {
     /// The revisions of this last period.

@@ -36,7 +36,6 @@ const PREFACE: &[u8] = b"PRI ";
 /// Time after which an HTTP/1 connection without a request is closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The settings of a server.
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
     /// Maximum number of connections. A further one evicts the longest idle one, or may make only
@@ -55,7 +54,6 @@ pub struct Server {
 }
 
 impl Server {
-    /// Creates a server, and adds its metrics to `registry`.
     pub fn new(config: Config, registry: &mut Registry) -> Self {
         let slots = capacity::client_slots(config.max_connections);
         let metrics = Metrics::register(registry, slots.refused.clone(), config.max_connections);

@@ -37,7 +37,6 @@ const PROFILE: Profile = Profile {
     ..Profile::new("etcd")
 };
 
-/// The etcd API as a service of a node.
 pub static DECLARATION: Service = Service {
     shares_client_port: true,
     startup_text: Some(startup_text),

@@ -5,7 +5,6 @@ use std::borrow::Cow;
 
 /// A gRPC status code other than `OK`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[allow(missing_docs, reason = "gRPC defines the codes")]
 pub enum Code {
     Canceled = 1,
     Unknown,
@@ -49,13 +48,10 @@ impl Code {
     }
 }
 
-/// The error of a call.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("rpc error: code = {code:?} desc = {message}")]
 pub struct Status {
-    /// The gRPC code.
     pub code: Code,
-    /// The text that the client receives.
     pub message: Cow<'static, str>,
 }
 
@@ -64,12 +60,10 @@ impl Status {
     pub(crate) const BUG: Self =
         Self::constant(Code::Internal, "synod: the request has met a bug; see the node's log");
 
-    /// Creates an error.
     pub fn new(code: Code, message: impl Into<Cow<'static, str>>) -> Self {
         Self { code, message: message.into() }
     }
 
-    /// Creates an error with a constant message.
     pub(crate) const fn constant(code: Code, message: &'static str) -> Self {
         Self { code, message: Cow::Borrowed(message) }
     }

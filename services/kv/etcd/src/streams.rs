@@ -66,7 +66,6 @@ pub(crate) fn read_ahead(
     (Box::pin(stream::poll_fn(move |context| queue.poll_recv(context))), receiving)
 }
 
-/// The requests that a streaming handler receives.
 pub(crate) struct Requests<M>(Inbound, PhantomData<fn() -> M>);
 
 impl<M: Message> Requests<M> {

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use synod_consensus::Membership;
 use synod_engine::{NodeId, SmallMap};
 
-/// Resolves addresses on every use, because the membership changes.
 pub(crate) struct Addresses {
     configured: SmallMap<NodeId, String>,
     members: Box<dyn Fn() -> Arc<Membership> + Send + Sync>,
@@ -33,7 +32,6 @@ impl Addresses {
         members.iter().filter_map(|member| self.within(&members, member.node)).collect()
     }
 
-    /// `host:port` of a node.
     pub(crate) fn of(&self, node: NodeId) -> Option<String> {
         self.within(&(self.members)(), node)
     }

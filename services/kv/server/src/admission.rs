@@ -35,7 +35,6 @@ pub(crate) struct Admitted {
     turn: Option<OwnedSemaphorePermit>,
 }
 
-/// The reason why a write is not proposed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum NotAdmitted {
     Full(QuotaExceeded),

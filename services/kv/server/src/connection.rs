@@ -25,11 +25,9 @@ use crate::requests::{MAX_REQUEST_BYTES, follow_rights, hand_over, submit};
 use crate::server::Shared;
 use crate::watches::Watches;
 
-/// The reason why a connection ends.
 pub(crate) enum End {
     /// The client disconnected, or the network failed.
     Gone,
-    /// The server closes the connection with this reason.
     Part(Goodbye),
     /// The client speaks none of the server's versions.
     OtherVersion,
@@ -116,7 +114,6 @@ async fn deny_without_tls(mut stream: Stream, deadline: Instant) {
     part(stream, version, Goodbye::Denied { reason, is_lasting: true }).await;
 }
 
-/// Sends a goodbye.
 async fn part(mut stream: Stream, version: Version, goodbye: Goodbye) {
     let mut words = Vec::new();
     write_goodbye(version, goodbye, &mut words);
@@ -210,7 +207,6 @@ impl Members {
         }
     }
 
-    /// Waits until the member addresses change. Safe to cancel.
     async fn changed(&mut self) {
         // The sender is dropped only with the server, so an error needs no update.
         self.has_changed |= self.known.changed().await.is_ok();

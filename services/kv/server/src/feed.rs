@@ -45,7 +45,6 @@ pub struct Feed {
     rejections: watch::Sender<()>,
     /// Whether the blocks were built from a store that was rejected.
     is_rejected: AtomicBool,
-    /// The number of open sessions in the store.
     sessions: AtomicUsize,
     /// The number of sessions that this node closed because too many were open.
     pub(crate) evicted_sessions: Counter,
@@ -370,12 +369,10 @@ impl Block {
         Self { events: block.into(), size_bytes: bytes }
     }
 
-    /// The revision of the last event.
     fn last(&self) -> Revision {
         self.events.last().map_or(0, |last| last.event.revision())
     }
 
-    /// The events after revision `after`.
     fn after(&self, after: Revision) -> &[Shared] {
         let position = self.events.partition_point(|shared| shared.event.revision() <= after);
         &self.events[position..]

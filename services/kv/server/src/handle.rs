@@ -47,7 +47,6 @@ pub enum Consistency {
     Serializable,
 }
 
-/// The reason why a call failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CallError {
     /// The store refused the request. Nothing changed.
@@ -77,7 +76,6 @@ impl StoreHandle {
 
     /// Applies `write` at most once. When the call returns, this node has applied the write too.
     /// Dropping the future does not withdraw the write. Most renewals of leases bypass the log.
-    /// Errors: see [`CallError`].
     pub async fn write(&self, write: &Write) -> Result<Done, CallError> {
         if let Write::KeepAlive { lease } = *write
             && let Some(reply) = Box::pin(self.ask_timers(LeaseRequest::Renew(lease))).await
@@ -104,7 +102,6 @@ impl StoreHandle {
     }
 
     /// Answers `read`. A read of many keys runs on a frozen copy, in a thread of its own.
-    /// Errors: see [`CallError`].
     pub async fn read(&self, read: Read, consistency: Consistency) -> Result<Done, CallError> {
         let read = Arc::new(read);
         let answer = self.call(|reply| {
@@ -176,7 +173,6 @@ impl StoreHandle {
         *self.leadership.borrow()
     }
 
-    /// Subscribes to leadership changes.
     pub fn leader_changes(&self) -> watch::Receiver<Leadership> {
         self.handle.leader_changes()
     }

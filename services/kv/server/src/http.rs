@@ -50,7 +50,6 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Time that a client has to send a value.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The state that the routes share.
 pub(crate) struct Gateway {
     cluster: ClusterId,
     handle: Handle<Watched, ReplyTo>,

@@ -28,7 +28,6 @@ const WAKE_BATCH: usize = 32;
 
 type StreamId = u64;
 
-/// Identifies a watch within its stream.
 pub type WatchId = i64;
 
 /// An inclusive range of revisions that has events for a watch.
@@ -36,7 +35,6 @@ pub type WatchId = i64;
 pub struct Revisions {
     /// The revision of the first event. It may precede the start of the watch.
     pub first: Revision,
-    /// The revision of the last event.
     pub last: Revision,
 }
 

@@ -80,7 +80,6 @@ impl LeaderLink {
 impl StoreHandle {
     /// Answers a linearizable [`Read::Lease`]. Unlike [`read`](Self::read), it also reflects the
     /// renewals of the last second, which only the leader knows.
-    /// Errors: see [`CallError`].
     pub async fn describe_lease(&self, lease: LeaseId, keys: bool) -> Result<Done, CallError> {
         let timed = self.ask_timers(LeaseRequest::Describe(lease)).await;
         self.complete_lease(lease, keys, timed).await

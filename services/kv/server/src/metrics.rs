@@ -19,7 +19,6 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    /// New counters, served with the others of `registry`.
     pub(crate) fn register(registry: &mut Registry, places: &ConnectionSlots, feed: &Feed) -> Self {
         let metrics = Self::default();
         let mut counter = |name: &str, help: &str, counter: &Counter| {

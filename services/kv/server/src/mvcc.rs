@@ -278,7 +278,6 @@ fn checked(read: Result<Done, CallError>, caller: &Caller, kind: Kind) -> Result
     Ok(Ok(done))
 }
 
-/// The refusal of a read that got no answer.
 fn refusal(error: CallError) -> Refusal {
     match error {
         CallError::Refused(refusal) => refusal,

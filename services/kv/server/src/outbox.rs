@@ -226,7 +226,6 @@ impl Outbox {
     }
 }
 
-/// The destination of the reply to one request.
 #[derive(Debug)]
 pub struct ReplyTo(To);
 

@@ -34,7 +34,6 @@ const WRITE: u8 = 3;
 const ONCE: u8 = 6;
 const DELETE: u8 = 2;
 
-/// The permissions of one connection's client.
 pub(crate) struct Permit {
     pub(crate) caller: Caller,
     pub(crate) veil: Option<IdPermutation>,

@@ -17,7 +17,6 @@ const WINDOW: u32 = 8_192;
 /// The weight of a read of many keys.
 const LONG_READ: u32 = WINDOW / 128;
 
-/// One request that waits.
 #[derive(Debug)]
 pub(crate) struct Asked {
     pub(crate) id: u64,
@@ -32,7 +31,6 @@ pub(crate) enum Ask {
     Task(Box<Task>),
 }
 
-/// The waiting requests and the current window.
 #[derive(Debug)]
 pub(crate) struct Queue {
     waiting: VecDeque<Asked>,

@@ -22,7 +22,6 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time that the other members have for an answer. They give each service two seconds.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The reason why a change is not proposed.
 enum Objection {
     /// The change would lose data.
     Loss(String),

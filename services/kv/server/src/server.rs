@@ -43,18 +43,15 @@ const MIN_REST_MS: u64 = 10_000;
 /// Time after which an unresponsive host counts as dead, in milliseconds.
 const SILENCE_MS: u64 = 15_000;
 
-/// The configuration of a server.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The cluster; clients of another are turned away.
     pub cluster: ClusterId,
     pub node: NodeId,
-    /// This node's contact details.
     pub contact: Contact,
     /// Fallback client addresses (`host:port`) of nodes that have none in the membership. Used to
     /// direct clients to the leader.
     pub clients: SmallMap<NodeId, String>,
-    /// The server's limits.
     pub limits: Limits,
 }
 
@@ -288,7 +285,6 @@ impl Shared {
         self.http.stopping()
     }
 
-    /// Subscribes to the members' client addresses.
     pub(crate) fn members(&self) -> watch::Receiver<Arc<[String]>> {
         self.update_members();
         self.members.subscribe()

@@ -12,7 +12,6 @@ use synod_service::{Base, Profile, Service};
 
 use crate::{ReplyTo, SessionClock, Watched};
 
-/// The key-value store, which every node hosts.
 pub static DECLARATION: Service = Service {
     backup: StateBackup { load: restore, facts, hint: None },
     hints: &["{synod} kv put greeting hello{cluster}", "{synod} kv get greeting{cluster}"],

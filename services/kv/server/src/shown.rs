@@ -15,7 +15,6 @@ use crate::http::Gateway;
 use crate::outbox::ReplyTo;
 use crate::watched::{Question, Watched};
 
-/// The store's implementation of `Service`.
 pub(crate) struct Shown {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) handle: Handle<Watched, ReplyTo>,

@@ -30,10 +30,8 @@ pub enum Question {
     Timers(LeaseRequest),
 }
 
-/// The answer to a [`Question`].
 #[derive(Clone, Debug)]
 pub enum Answered {
-    /// The answer to a plain query.
     Plain(Answer),
     /// The store's revision, and the result of the read.
     Mvcc(Revision, Reply),
@@ -54,7 +52,6 @@ impl Watched {
         &self.store
     }
 
-    /// The feed to which events are published.
     pub fn feed(&self) -> Arc<Feed> {
         self.feed.clone()
     }

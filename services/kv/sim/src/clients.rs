@@ -32,7 +32,6 @@ use super::watchers::{WATCHERS, Watchers};
 
 type World<'a, L> = Outside<'a, L, Replica<Store>>;
 
-/// All clients of one run.
 pub struct Clients {
     settings: ClientSettings,
     sessions: Vec<Session>,
@@ -193,7 +192,6 @@ impl Clients {
         world.wake(client, pause);
     }
 
-    /// Abandons the lane's call.
     fn give_up<L: ReplicatedLog>(&mut self, world: &mut World<'_, L>, client: ClientId) {
         let session = self.session_of(client);
         match &self.lanes[client.0 as usize].task {

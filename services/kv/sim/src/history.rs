@@ -229,7 +229,6 @@ impl History {
     }
 }
 
-/// Converts the store's write result to the checker's output.
 fn output_of(written: &Written) -> Output {
     match written {
         Written::Stored { revision } | Written::Deleted { revision } => {

@@ -35,16 +35,13 @@ use nodes::Nodes;
 use peers::Peers;
 use service::Service;
 
-/// The result of a scenario.
 type Checked = Result<(), Verdict>;
 
-/// A lab test and the cluster that it runs on.
 pub struct Scenario {
     /// The test's name in the course.
     pub name: &'static str,
     /// The part of the lab that the scenario belongs to, as of 2021.
     pub part: &'static str,
-    /// Number of nodes.
     pub nodes: u64,
     network: Network,
     script: Script,
@@ -157,13 +154,9 @@ const fn scenario(
 /// A run of a scenario.
 #[derive(Clone, Copy, Debug)]
 pub struct Setting {
-    /// The replicated log.
     pub engine: EngineName,
-    /// The injected bug, if any.
     pub injected: Injected,
-    /// Determines the run.
     pub seed: u64,
-    /// Whether to record a trace.
     pub trace: bool,
 }
 

@@ -28,7 +28,6 @@ pub(super) struct Lane {
     pub(super) settled: Option<(Vec<u64>, Response)>,
 }
 
-/// The current activity of a lane.
 #[derive(Clone, Debug, Default)]
 pub(super) enum Task {
     #[default]
@@ -87,7 +86,6 @@ impl Lane {
     }
 }
 
-/// The call that writes this command.
 pub(crate) fn write(command: &Command) -> Call<Query> {
     let mut bytes = Vec::new();
     encode(command, &mut bytes);

@@ -24,7 +24,6 @@ struct Lease {
     ttl: Duration,
     /// The time at which the last confirmed grant or renewal was sent.
     renewed_at: Duration,
-    /// The time at which the first revocation was sent.
     revoked_at: Option<Duration>,
     /// The time at which a client first saw that the lease had ended.
     ended_at: Option<Duration>,
@@ -77,7 +76,6 @@ impl Leases {
         deletions.filter_map(|event| lease_of(&event.key)).for_each(|id| self.ended(id, now));
     }
 
-    /// Whether this lease was recorded.
     pub fn contains(&self, id: i64) -> bool {
         self.0.contains_key(&id)
     }
@@ -91,7 +89,6 @@ impl Leases {
     }
 
     /// Checks rule 1, for servers whose clocks run up to `drift_ppm` millionths too fast.
-    /// Errors: a description of the violation.
     pub fn check_expiry(&self, drift_ppm: u32) -> Result<(), String> {
         for (id, Lease { ttl, renewed_at, revoked_at, ended_at, .. }) in &self.0 {
             let Some(ended_at) = *ended_at else { continue };
@@ -107,7 +104,6 @@ impl Leases {
     }
 
     /// Checks rule 2 against all events, after every lease has ended.
-    /// Errors: a description of the violation.
     pub fn check_keys(&self, history: &[Event]) -> Result<(), String> {
         let mut by_lease = BTreeMap::<i64, Vec<&Event>>::new();
         for event in history {
@@ -163,7 +159,6 @@ impl Watch {
         self.stretches.len() - 1
     }
 
-    /// All events received.
     pub fn events(&self) -> impl Iterator<Item = &Event> {
         self.stretches.iter().flat_map(|(_, batches)| batches).flat_map(|batch| &batch.events)
     }
@@ -187,7 +182,6 @@ impl Watch {
     }
 
     /// Checks rule 3 against `history`, which has all events up to revision `through`.
-    /// Errors: a description of the violation.
     pub fn check(&self, history: &[Event], through: u64) -> Result<(), String> {
         let known = |batch: &Batch| Batch {
             through: batch.through.min(through),

@@ -79,7 +79,6 @@ pub(super) fn cluster<L: Wired<Rules = Without>>(
     serve(plan, log, store, |settings| Holders::new(settings, drift_ppm))
 }
 
-/// All clients of one run.
 pub(super) struct Holders {
     holders: Vec<Holder>,
     /// Maximum pause between two calls of a holder, except before a renewal.

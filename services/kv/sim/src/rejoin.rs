@@ -24,7 +24,6 @@ const ROUND_TIME: Duration = Duration::from_millis(200);
 /// Time limit for the rejoins after the faults have ended, in virtual time.
 const CLOSING_TIME: Duration = Duration::from_secs(600);
 
-/// The injected bug of a run.
 #[derive(Clone, Copy, Debug)]
 pub enum Bug {
     /// The rules of the rejoin that are disabled, if any.

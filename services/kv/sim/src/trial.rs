@@ -69,7 +69,6 @@ static STORE: LogService = LogService {
 pub static SUBJECTS: &[Subject] =
     &[subject(EngineName::Raft), subject(EngineName::Paxos), subject(EngineName::Zab)];
 
-/// The store on this replicated log.
 pub const fn subject(engine: EngineName) -> Subject {
     Subject::Log(engine, &STORE)
 }

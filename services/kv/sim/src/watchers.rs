@@ -25,7 +25,6 @@ type World<'a, L> = Outside<'a, L, Replica<Store>>;
 /// The first of them; the others are numbered from here on.
 pub(super) const WATCHERS: u32 = 1 << 30;
 
-/// All watchers of a run.
 #[derive(Debug, Default)]
 pub(super) struct Watchers {
     all: Vec<Watcher>,
@@ -47,7 +46,6 @@ struct Watcher {
 }
 
 impl Watchers {
-    /// Creates `count` watchers over `keys` keys.
     pub(super) fn new(count: usize, keys: u64, may_forget: bool) -> Self {
         let watcher = |place: usize| Watcher {
             key: (place > 0).then(|| operation::key(place as u64 % keys)),
@@ -87,7 +85,6 @@ impl Watchers {
         world.wake(client, Duration::from_millis(pause));
     }
 
-    /// Handles a node's response to a watcher.
     pub(super) fn on_answer<L: ReplicatedLog>(
         &mut self,
         world: &mut World<'_, L>,
@@ -121,7 +118,6 @@ impl Watchers {
         }
     }
 
-    /// Checks the events of all watchers.
     pub(super) fn check(&self, history: &History) -> Result<(), Violation> {
         let Some((first, others)) = self.all.split_first() else { return Ok(()) };
         let events: Vec<Event> =

@@ -8,7 +8,6 @@ use synod_harness::trial;
 use synod_kit::Kit;
 use synod_mapreduce_sim::cluster;
 
-/// The service's entries for the test tools.
 pub static KIT: Kit = Kit {
     simulations: &[(70, SIMULATIONS)],
     tortures: &[(70, &driver::TORTURE)],

@@ -139,7 +139,6 @@ fn find_nodes_like_other_commands() {
     });
 }
 
-/// Runs `synod job`.
 fn run(args: JobArgs) -> Result<Exit> {
     find_nodes_like_other_commands();
     let JobArgs { place, job } = args;

@@ -53,7 +53,6 @@ fn connect(master: &str, spec: &Spec) -> Result<Spark> {
     Ok(spark)
 }
 
-/// Runs `synod job spark-attempt`.
 pub(super) fn serve_attempt() -> Result<Exit> {
     synod_mapreduce_runner::spark::serve_attempt()
         .map_err(|error| Failure::new(Exit::Fatal, error))?;

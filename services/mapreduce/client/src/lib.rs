@@ -27,19 +27,15 @@ const TIMEOUTS: Timeouts = Timeouts::new(Duration::from_secs(2), Duration::from_
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
-/// The body of a request about one job.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct About<Id = JobId> {
-    /// The job's id.
     pub job: Id,
 }
 
-/// The body of a request to resume a job.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Resume {
-    /// The job's id.
     pub job: JobId,
     /// The run that has failed.
     pub run: u32,
@@ -57,7 +53,6 @@ pub struct Client {
 
 impl Client {
     /// A client of the nodes at these addresses, by the current [`Connector`].
-    #[must_use]
     pub fn new(addresses: Vec<String>, timeout: Duration) -> Self {
         let http = http::Client::new(Connector::current(), TIMEOUTS);
         Self { http, nodes: Failover::new(addresses), timeout }
@@ -94,7 +89,6 @@ impl Client {
         Ok(self.call::<Vec<_>>("status", &About { job }).await?.pop())
     }
 
-    /// The logs of a job's attempts.
     pub async fn logs(&self, job: JobId) -> Result<Vec<AttemptLog>, Error> {
         self.call("logs", &About { job }).await
     }

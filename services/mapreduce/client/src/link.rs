@@ -19,7 +19,6 @@ use synod_net::{Error, Failover, Framed, Outcome, Retry, named};
 use synod_tls::{Connector, Stream};
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// The route of the upgrade.
 pub const ROUTE: &str = "/jobs/link";
 /// The name of the upgraded protocol. Its version is in the hello.
 pub const PROTOCOL: &str = "synod-jobs/1";
@@ -38,7 +37,6 @@ const COMPACT: u8 = 1;
 /// A frame from a worker.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Up {
-    /// The worker's state.
     #[serde(skip)]
     Report(Report),
     /// The worker stops, and its files are gone.
@@ -50,7 +48,6 @@ pub enum Up {
 pub enum Down {
     /// The HTTP addresses of the nodes, the leader's first. Sent once, at the start.
     Nodes { addresses: Vec<String> },
-    /// The work that the worker should have.
     #[serde(skip)]
     Orders(Orders),
     /// Another process has the worker's name.
@@ -126,7 +123,6 @@ pub async fn connect(nodes: &Failover, is_isolating: bool) -> Result<Connected, 
 }
 
 /// Sends a frame.
-/// Fails if the link has ended.
 pub async fn send(
     link: &mut Framed<impl AsyncWrite + Unpin>,
     version: Version,

@@ -24,9 +24,7 @@ pub const TIMEOUT_EXIT_CODE: i32 = 124;
 /// A step, and all that its process needs to know about the worker.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Order {
-    /// The step.
     pub assignment: Assignment,
-    /// The worker's id.
     pub worker: WorkerId,
     /// The worker's files.
     pub scratch: Scratch,
@@ -60,8 +58,6 @@ pub struct Confinement {
 }
 
 impl Confinement {
-    /// The failure of an attempt that has exceeded `memory_bytes`.
-    #[must_use]
     pub fn out_of_memory(&self) -> Failure {
         Failure::Task(format!(
             "the task used more than its {} MiB of memory; the worker's `memory_bytes` or \
@@ -92,44 +88,33 @@ pub struct Scratch(OsString);
 
 impl Scratch {
     /// The scratch folder at an absolute path.
-    #[must_use]
     pub fn new(folder: PathBuf) -> Self {
         Self(folder.into())
     }
 
-    /// The folder itself.
-    #[must_use]
     pub fn root(&self) -> &Path {
         Path::new(&self.0)
     }
 
-    /// The folder of a job.
-    #[must_use]
     pub fn job(&self, job: JobId) -> PathBuf {
         self.root().join(job.to_string())
     }
 
-    /// The folder of an attempt.
-    #[must_use]
     pub fn attempt(&self, job: JobId, attempt: Attempt) -> PathBuf {
         self.job(job).join(attempt.to_string())
     }
 
-    /// The log of an attempt.
-    #[must_use]
     pub fn log(&self, job: JobId, attempt: Attempt) -> PathBuf {
         self.attempt(job, attempt).join("log")
     }
 
     /// The index of a map's output: the offsets at which its segments begin and the last one ends,
     /// as little-endian `u64`.
-    #[must_use]
     pub fn index(&self, job: JobId, map: Attempt) -> PathBuf {
         self.attempt(job, map).join("index")
     }
 
     /// The file of all segments of a job that were fetched.
-    #[must_use]
     pub fn fetched_segments(&self, job: JobId) -> PathBuf {
         self.job(job).join("fetched")
     }

@@ -8,7 +8,6 @@ use synod_engine::{NodeId, Without};
 /// A job's tasks, timeouts and retry limits. Workers use only the node ids and the heartbeat.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// This node.
     pub node: NodeId,
     /// The coordinator's id. All other nodes are workers.
     pub coordinator: NodeId,

@@ -95,7 +95,6 @@ impl Coordinator {
         }
     }
 
-    /// Handles a worker's report.
     pub(crate) fn on_report(
         &mut self,
         context: &mut Context<'_, Node>,

@@ -25,7 +25,6 @@ pub enum Phase {
 /// The id of a task.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Task {
-    /// The task's phase.
     pub phase: Phase,
     /// The task's number in its phase, from 0.
     pub number: u32,
@@ -34,7 +33,6 @@ pub struct Task {
 /// The id of one execution of a task. Unique within a job, across coordinator restarts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Attempt {
-    /// The task that this attempt executes.
     pub task: Task,
     /// The coordinator incarnation that issued the attempt, from 1.
     pub epoch: u32,
@@ -42,24 +40,19 @@ pub struct Attempt {
     pub nth: u32,
 }
 
-/// Named event counts.
 pub type Counters = BTreeMap<String, u64>;
 
-/// The result of a successful attempt.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Output {
     /// The size of each part of the output, in bytes. A map has one part per reduce task.
     pub sizes: Vec<u64>,
-    /// The attempt's counters.
     pub counters: Counters,
 }
 
-/// The reason why an attempt failed.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Failure {
     /// The task's code failed. A retry may succeed.
     Task(String),
-    /// A failure that no retry can fix.
     Fatal(String),
     /// The output of this map attempt could not be read. The map is run again.
     Missing(Attempt),
@@ -68,7 +61,6 @@ pub enum Failure {
 /// The output of a map, for a reduce task to read.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Source {
-    /// The attempt that made the output.
     pub attempt: Attempt,
     /// The worker that holds the output, if it does not outlive its worker.
     pub holder: Option<Holder>,
@@ -77,7 +69,6 @@ pub struct Source {
 /// An assignment for a worker.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Work {
-    /// The id of the attempt.
     pub attempt: Attempt,
     /// Number of earlier failures of the task. After the first, it pays to search for the failing
     /// record.
@@ -91,13 +82,10 @@ pub struct Work {
 /// The state of a worker.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Doing {
-    /// The worker is idle.
     Free,
     /// The worker runs this attempt, with its progress in millionths.
     Running(Attempt, u32),
-    /// This attempt is done.
     Done(Attempt, Output),
-    /// This attempt has failed.
     Failed(Attempt, Failure),
 }
 

@@ -23,7 +23,6 @@ enum Role {
     Worker(Worker),
 }
 
-/// The timers of a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
     /// A worker reports.
@@ -135,7 +134,6 @@ impl Engine for Node {
 
 impl Node {
     /// The job's durable state. `None` on a worker.
-    #[must_use]
     pub fn tasks(&self) -> Option<&Tasks> {
         match &self.role {
             Role::Coordinator(coordinator) => Some(&coordinator.scheduler.tasks),

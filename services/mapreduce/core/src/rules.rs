@@ -1,7 +1,6 @@
 //! The named safety rules of a job: see [`synod_engine::rules!`].
 
 synod_engine::rules! {
-    /// The safety rules of a job.
     pub trait Rules {
         /// The first result of a task is final. Without this rule, a backup attempt replaces output
         /// that reduces have read, and a nondeterministic map loses or duplicates records.

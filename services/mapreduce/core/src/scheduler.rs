@@ -27,7 +27,6 @@ pub(crate) struct Scheduler {
     /// Tasks with no result and no running attempt.
     waiting: BTreeSet<Task>,
     running: BTreeMap<Attempt, Assignment>,
-    /// The statistics of maps and of reduces.
     stats: [PhaseStats; 2],
     /// The cached inputs of the reduces. Cleared when a result changes.
     sources: Option<Arc<[Source]>>,
@@ -72,7 +71,6 @@ impl Scheduler {
         self.tasks.apply(fact).expect("a new fact is consistent with the state");
     }
 
-    /// Removes and returns the facts since the last call.
     pub(crate) fn take_facts(&mut self) -> Vec<Fact> {
         core::mem::take(&mut self.facts)
     }
@@ -86,7 +84,6 @@ impl Scheduler {
         &self.running
     }
 
-    /// The running attempts of a task.
     pub(crate) fn attempts_of(&self, task: Task) -> impl Iterator<Item = (&Attempt, &Assignment)> {
         let first = Attempt { task, epoch: 0, nth: 0 };
         self.running.range(first..=Attempt { task, epoch: u32::MAX, nth: u32::MAX })
@@ -133,7 +130,6 @@ impl Scheduler {
         &self.stats[phase as usize]
     }
 
-    /// Issues a new attempt of a task to a worker.
     pub(crate) fn issue(&mut self, now: Instant, worker: Holder, task: Task) -> Attempt {
         assert!(self.tasks.result(task).is_none(), "{task} is issued although it has a result");
         self.waiting.remove(&task);

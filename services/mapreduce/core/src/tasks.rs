@@ -19,7 +19,6 @@ use crate::{Attempt, Counters, Failure, Output, Phase, Source, Task};
 /// The worker incarnation that holds a map's output.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Holder {
-    /// The worker's id.
     pub node: NodeId,
     /// The worker's incarnation: a random number that it chooses at each start.
     pub life: u64,
@@ -32,29 +31,23 @@ pub enum Fact {
     Begun,
     /// An attempt produced the result of its task.
     Done {
-        /// The attempt that produced the result.
         attempt: Attempt,
         /// The worker that holds the output, if the output is lost with it.
         holder: Option<Holder>,
-        /// The output's sizes and counters.
         output: Output,
     },
     /// The output of this map attempt is lost.
     Lost(Attempt),
-    /// An attempt failed.
     Failed(Attempt, Failure),
-    /// The job is over.
     Ended(End),
 }
 
-/// The way a job ended.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum End {
     /// Every task has its result.
     Done,
     /// The job failed because of this attempt.
     Failed(Attempt, Failure),
-    /// The user cancelled the job.
     Cancelled,
 }
 
@@ -81,8 +74,6 @@ pub struct Tasks {
 }
 
 impl Tasks {
-    /// Creates the state of a job with no results.
-    #[must_use]
     pub fn new(maps: usize, reduces: u32) -> Self {
         Self {
             maps: vec![None; maps],
@@ -180,25 +171,19 @@ impl Tasks {
     }
 
     /// The number of coordinator starts.
-    #[must_use]
     pub fn epoch(&self) -> u32 {
         self.epoch
     }
 
-    /// The job's end, if it has ended.
-    #[must_use]
     pub fn end(&self) -> Option<&End> {
         self.end.as_ref()
     }
 
-    /// The number of tasks in a phase.
-    #[must_use]
     pub fn len(&self, phase: Phase) -> usize {
         self.slots(phase).len()
     }
 
     /// The number of tasks in a phase that have a result.
-    #[must_use]
     pub fn done(&self, phase: Phase) -> usize {
         match phase {
             Phase::Map => self.done_maps,
@@ -207,13 +192,11 @@ impl Tasks {
     }
 
     /// Whether every task of a phase has a result.
-    #[must_use]
     pub fn is_done(&self, phase: Phase) -> bool {
         self.done(phase) == self.len(phase)
     }
 
     /// The result of a task: its source and its output.
-    #[must_use]
     pub fn result(&self, task: Task) -> Option<(Source, &Output)> {
         let done = self.slots(task.phase).get(task.number as usize)?.as_ref()?;
         Some((done.source, &done.output))
@@ -231,30 +214,24 @@ impl Tasks {
     }
 
     /// The map outputs that the reduces read.
-    #[must_use]
     pub fn sources(&self) -> Arc<[Source]> {
         self.results(Phase::Map).map(|(source, _)| source).collect()
     }
 
     /// The input size of a reduce, in bytes.
-    #[must_use]
     pub fn partition_bytes(&self, number: u32) -> u64 {
         self.partition_bytes.get(number as usize).copied().unwrap_or(0)
     }
 
-    /// The failures of a task.
-    #[must_use]
     pub fn failures(&self, task: Task) -> &[(Attempt, Failure)] {
         self.failures.get(&task).map_or(&[], Vec::as_slice)
     }
 
-    /// The failures of all tasks.
     pub fn all_failures(&self) -> impl Iterator<Item = &(Attempt, Failure)> {
         self.failures.values().flatten()
     }
 
     /// The sum of all results' counters. Each task counts once, however often it ran.
-    #[must_use]
     pub fn counters(&self) -> Counters {
         let mut sum = Counters::new();
         let outputs = self.results(Phase::Map).chain(self.results(Phase::Reduce));

@@ -9,26 +9,20 @@ use synod_engine::{Instant, NodeId};
 use crate::coordinator::Coordinator;
 use crate::{Attempt, Doing, Message, Phase, Task, Tasks};
 
-/// A node at one moment.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum View {
     /// The coordinator.
     Job {
-        /// The map tasks.
         maps: Tally,
-        /// The reduce tasks.
         reduces: Tally,
         /// The live workers and their running attempts.
         workers: Vec<(NodeId, Option<Running>)>,
     },
-    /// The view of a worker: its current activity.
     Worker(Doing),
 }
 
-/// The progress of a phase.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Tally {
-    /// Number of tasks.
     pub tasks: usize,
     /// Number of tasks with a result.
     pub done: usize,
@@ -38,10 +32,8 @@ pub struct Tally {
     pub bytes_done: u64,
 }
 
-/// A running attempt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Running {
-    /// The attempt's id.
     pub attempt: Attempt,
     /// The start time, by the coordinator's clock.
     pub since: Instant,

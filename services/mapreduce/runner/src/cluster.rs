@@ -30,21 +30,17 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 /// The interval between requests for a job's status grows from the first to the second.
 const POLL_INTERVALS: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(250)];
 
-/// The reason why a call to a cluster failed.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClusterError {
-    /// The job is invalid, has failed or was cancelled.
     #[error("{0}")]
     Job(JobError),
-    /// The cluster refused a request or did not answer.
     #[error("{0}")]
     Request(RequestError),
 }
 
 type Result<T> = std::result::Result<T, ClusterError>;
 
-/// A connection to a cluster.
 pub struct Cluster {
     jobs: Client,
     files: synod_fs_client::Client,
@@ -58,7 +54,6 @@ pub struct Cluster {
 impl Cluster {
     /// A client of the nodes at these addresses. They also serve paths that begin with `synod:///`,
     /// in the whole process.
-    #[must_use]
     pub fn new(addresses: Vec<String>, timeout: Duration) -> Self {
         let cluster = Self::unscoped(addresses, timeout);
         remote::set_default(cluster.files.clone());
@@ -67,7 +62,6 @@ impl Cluster {
 
     /// A client that neither uses nor changes the connector and the clients of the process. In its
     /// jobs, `synod:///` names this cluster.
-    #[must_use]
     pub fn with_connector(addresses: Vec<String>, timeout: Duration, connector: Connector) -> Self {
         let mut cluster = connector.clone().sync_scope(|| Self::unscoped(addresses, timeout));
         cluster.scope = Some(Scope::new(connector, cluster.files.clone()));

@@ -18,7 +18,6 @@ pub(crate) fn cannot_write(path: &Path) -> impl Fn(io::Error) -> Failure + '_ {
     }
 }
 
-/// A file that cannot be read.
 pub(crate) fn cannot_read(path: &Path) -> impl Fn(io::Error) -> Failure + '_ {
     move |error| Failure::Task(format!("cannot read {}: {error}", path.display()))
 }

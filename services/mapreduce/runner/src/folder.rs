@@ -39,11 +39,9 @@ pub struct Jobs {
     folder: PathBuf,
 }
 
-/// A job that runs, or ran.
 #[derive(Clone, Debug)]
 pub struct Job {
     pub(crate) folder: PathBuf,
-    /// The job's number.
     pub id: String,
 }
 
@@ -123,14 +121,12 @@ impl Jobs {
     }
 
     /// All jobs, the oldest first.
-    /// Fails if the folder cannot be read.
     pub fn list(&self) -> Result<Vec<Job>, JobError> {
         let job = |id: u64| Job { folder: self.folder.join(id.to_string()), id: id.to_string() };
         Ok(self.ids()?.into_iter().map(job).collect())
     }
 
     /// The job of this number, or the last one.
-    /// Fails if there is none.
     pub fn find(&self, id: Option<&str>) -> Result<Job, JobError> {
         let mut jobs = self.list()?;
         let found = match id {
@@ -151,14 +147,12 @@ impl Job {
         self.folder.clone()
     }
 
-    /// The job that has this folder.
     pub(crate) fn at(folder: PathBuf) -> Self {
         let id = folder.file_name().map(|name| name.to_string_lossy().into_owned());
         Self { id: id.unwrap_or_default(), folder }
     }
 
     /// The job's current or final status.
-    /// Fails if the job's folder cannot be read.
     pub fn status(&self) -> Result<Status, JobError> {
         let path = self.folder.join(STATUS);
         let reading = || format!("read {}", path.display());
@@ -192,7 +186,6 @@ impl Job {
     }
 
     /// The name and log of each attempt, optionally of one task, sorted by name.
-    /// Fails if the job's folder cannot be read.
     pub fn logs(&self, task: Option<&str>) -> Result<Vec<(String, Vec<u8>)>, JobError> {
         let folder = self.folder.join("tasks");
         let reading = || format!("read {}", folder.display());

@@ -124,7 +124,6 @@ pub(crate) fn without_cr(line: &[u8]) -> &[u8] {
     line.strip_suffix(b"\r").unwrap_or(line)
 }
 
-/// A destination for records.
 pub(crate) trait Sink {
     fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), Failure>;
 }

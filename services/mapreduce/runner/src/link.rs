@@ -10,7 +10,6 @@ use synod_net::Framed;
 const MAX_MESSAGE_BYTES: usize = 256 << 20;
 const FRAME_KIND: u8 = 1;
 
-/// Sends a message to the peer.
 pub(crate) fn send(mut socket: &UnixStream, message: &Message) -> io::Result<()> {
     let mut out = Vec::new();
     frame::write(FRAME_KIND, 0, &mut out, |out| encode(message, out));

@@ -27,7 +27,6 @@ use pool::{WorkerEvent, WorkerPool};
 pub(crate) use records::Records;
 pub(crate) use result::{RESULT_FOLDER, check_not_empty, publish, rename_new};
 
-/// Interval between status updates.
 const STATUS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs a newly planned job, or resumes it. Reports progress to `watch`.
@@ -257,7 +256,6 @@ pub(crate) fn left(status: &Status, elapsed: Duration) -> Option<u64> {
     u64::try_from(left).ok()
 }
 
-/// A short description of a job.
 pub(crate) fn describe(spec: &Spec) -> String {
     match &spec.code {
         Code::Programs { map, reduce: Some(reduce), .. } => format!("{map} | sort | {reduce}"),

@@ -57,7 +57,6 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// The name of the plan's file in the job's folder.
     pub(crate) const FILE: &'static str = "job.json";
 
     /// The stored size of a split, in bytes.
@@ -70,12 +69,10 @@ impl Plan {
         Reader::new(&self.files, &self.splits[number as usize], Mode::of(&self.spec), read)
     }
 
-    /// The path of an attempt's output.
     pub(crate) fn output_of(&self, attempt: synod_mapreduce_core::Attempt) -> PathBuf {
         self.scratch.join(attempt.to_string())
     }
 
-    /// The path of an attempt's log.
     pub(crate) fn log_of(&self, attempt: synod_mapreduce_core::Attempt) -> PathBuf {
         self.folder.join("tasks").join(format!("{attempt}.log"))
     }

@@ -20,7 +20,6 @@ const SCHEME: &str = "synod://";
 /// `PIECE_BYTES`.
 const FIRST_READ_BYTES: u64 = 64 << 10;
 const PIECE_BYTES: u64 = 8 << 20;
-/// The default size of a split.
 const SPLIT_BYTES: u64 = 32 << 20;
 /// Time for which the tasks of one process rely on what they have learned about an input file. Each
 /// question to the file system's master costs a small task as much as its work.

@@ -155,7 +155,6 @@ impl Status {
 }
 
 /// Formats a duration in milliseconds for display.
-#[must_use]
 pub fn duration(ms: u64) -> String {
     synod_io::duration::format_approximate(Duration::from_millis(ms))
 }

@@ -14,19 +14,15 @@ const SCHEME: &str = "synod://";
 /// Size of the pieces of an upload.
 const PIECE_BYTES: u64 = 8 << 20;
 
-/// The metadata of a file or folder.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Entry {
-    /// The path.
     pub path: PathBuf,
-    /// Whether this is a folder.
     pub is_folder: bool,
     /// The size of a file; 0 for a folder.
     pub bytes: u64,
     /// The number of copies of a file.
     pub copies: u8,
-    /// The permission bits.
     pub mode: u32,
     /// The owner's name, or the id of a local user.
     pub owner: String,
@@ -65,7 +61,6 @@ impl Entry {
 }
 
 /// Cuts the name of a remote file into `synod://NODES` and the path. `None` for a local file.
-#[must_use]
 pub fn split_remote(name: &Path) -> Option<(&str, &str)> {
     let name = name.to_str()?;
     let slash = name.strip_prefix(SCHEME)?.find('/');
@@ -84,7 +79,6 @@ pub(crate) fn sibling(path: &Path, name: &str) -> PathBuf {
 }
 
 /// The local path of a `file:` URI. Any other name is returned unchanged.
-#[must_use]
 pub fn without_file_scheme(name: &str) -> &str {
     let path = ["file://localhost", "file://", "file:"]
         .iter()
@@ -254,13 +248,11 @@ pub fn remove(path: &Path, recursive: bool, skips_trash: bool) -> io::Result<()>
 }
 
 /// The error for a missing file, in the words that scripts look for.
-#[must_use]
 pub fn not_found() -> io::Error {
     io::Error::new(ErrorKind::NotFound, "No such file or directory")
 }
 
 /// The error for a name that is taken, in the words that scripts look for.
-#[must_use]
 pub fn exists() -> io::Error {
     io::Error::new(ErrorKind::AlreadyExists, "File exists")
 }

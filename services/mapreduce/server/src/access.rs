@@ -43,11 +43,9 @@ const MAX_LIST_BYTES: usize = 256 << 20;
 pub(crate) enum Subject {
     /// No existing job, or the route checks the job itself.
     None,
-    /// The response lists all jobs.
     List,
     /// The request names one job, or none for the latest.
     OneOrLatest,
-    /// The request names one job.
     One,
 }
 

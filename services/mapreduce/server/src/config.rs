@@ -8,11 +8,9 @@ use serde::Deserialize;
 
 const FILE: &str = "jobs.toml";
 
-/// The settings of a node's worker.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Config {
-    /// Whether the node runs a worker.
     pub(crate) worker: bool,
     /// Maximum number of attempts at a time. The default is one per core.
     pub(crate) slots: Option<NonZeroU16>,
@@ -44,7 +42,6 @@ impl Default for Config {
 
 impl Config {
     /// Reads the settings in `dir`.
-    /// The error is a message for the operator if the file is unreadable or invalid.
     pub(crate) fn read(dir: &Path) -> Result<Self, String> {
         let path = dir.join(FILE);
         let config = match std::fs::read_to_string(&path) {

@@ -29,7 +29,6 @@ use config::Config;
 use lifecycle::JobsLifecycle;
 pub use service::DECLARATION;
 
-/// The name of the service.
 const SERVICE: &str = "jobs";
 
 /// The server's connection to the leader's duties.

@@ -164,7 +164,6 @@ impl Lifecycle for JobsLifecycle {
     }
 }
 
-/// The name of the worker that runs within a node.
 pub(crate) fn worker_name(node: NodeId) -> String {
     format!("node {}", node.0)
 }

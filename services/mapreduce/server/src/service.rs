@@ -27,7 +27,6 @@ const PORT_OFFSET: u16 = 500;
 /// Distance from the client port to the peer port in the usual layout.
 const PEER_OFFSET: u16 = 100;
 
-/// MapReduce as a service of a node.
 pub static DECLARATION: Service = Service {
     offline: Offline::of::<JobsLifecycle>(),
     backup: StateBackup {

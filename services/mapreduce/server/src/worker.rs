@@ -46,7 +46,6 @@ const RESERVE_BYTES: u64 = 512 << 20;
 /// Time that a stopping worker tries to tell the leader.
 const LEAVE_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// The settings of a worker.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Options {
@@ -178,7 +177,6 @@ impl Worker {
         })
     }
 
-    /// The worker's properties.
     pub fn info(&self) -> &WorkerInfo {
         self.engine.info()
     }

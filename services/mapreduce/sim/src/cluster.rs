@@ -25,7 +25,6 @@ use machines::Machines;
 /// The mixes of faults that jobs survive.
 pub const MIXES: &[Mix] = &[Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY, Mix::SLOW_DISKS];
 
-/// The transports between the nodes.
 pub const TRANSPORTS: &[Transport] = &[Transport::Sessions];
 
 /// Coverage points that a set of runs must reach.

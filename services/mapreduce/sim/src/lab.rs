@@ -27,7 +27,6 @@ use crate::cluster::lab::NearInput;
 use crate::machine::{COUNTER, Job, Machine, Script};
 use crate::trial::COORDINATOR;
 
-/// The system `mapreduce`.
 pub static LAB: Spec = Spec {
     title: "MapReduce",
     group: "Services",

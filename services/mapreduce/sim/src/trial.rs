@@ -16,10 +16,8 @@ use crate::machine::{Job, Machine};
 /// Number of rules that apply on one machine. Those of a cluster follow them.
 const LOCAL_RULES: usize = 4;
 
-/// The names of the rules.
 pub const RULES: &[&str] = synod_mapreduce_core::rules::RULES.split_at(LOCAL_RULES).0;
 
-/// The description of each rule.
 pub const MEANINGS: &[&str] = synod_mapreduce_core::rules::MEANINGS.split_at(LOCAL_RULES).0;
 
 /// The mixes of faults that a job survives.

@@ -151,7 +151,6 @@ impl PeersArgs {
     }
 }
 
-/// Runs the command.
 pub fn run(args: PaxosArgs, log_format: LogFormat) -> Result<Exit> {
     match args.what {
         Paxos::Up(args) => up::run(&args, log_format),
@@ -164,7 +163,6 @@ pub fn run(args: PaxosArgs, log_format: LogFormat) -> Result<Exit> {
     }
 }
 
-/// The failure for nodes that cannot be reached.
 fn unreachable(what: &str) -> Failure {
     let what = format!(
         "{what}; nothing was changed; are the nodes running? `synod paxos up` starts three, and --peers \

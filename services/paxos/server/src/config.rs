@@ -9,7 +9,6 @@ use synod_paxos::basic::{self, Learning};
 use synod_runtime::StartError;
 use synod_runtime::solo::{BadPeers, Peers};
 
-/// The configuration of one of the nodes that decide together.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// This node's id in `peers`.
@@ -34,23 +33,15 @@ pub enum Way {
     Few,
 }
 
-/// The reason why a node did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The peer list is invalid.
     #[error(transparent)]
     Peers(#[from] BadPeers),
-    /// The engine's configuration is invalid for this set of nodes.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The console address could not be bound.
     #[error("cannot listen on {address} for commands: {error}; nothing was changed")]
-    Listen {
-        /// The console address.
-        address: SocketAddr,
-        /// The error from the operating system.
-        error: std::io::Error,
-    },
+    Listen { address: SocketAddr, error: std::io::Error },
     /// The node could not join the group.
     #[error(transparent)]
     Start(#[from] StartError),
@@ -62,7 +53,6 @@ impl Config {
         Self { id, peers, dir: dir.into(), learning: Way::default() }
     }
 
-    /// The engine's configuration.
     pub(crate) fn engine(&self) -> basic::Config {
         let nodes = || self.peers.addresses.keys().copied();
         let mut config = basic::Config::new(NodeId(self.id), nodes());

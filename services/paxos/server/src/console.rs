@@ -18,7 +18,6 @@ use tokio::time::timeout;
 
 use crate::seen::Seen;
 
-/// The protocol version.
 const VERSION: u32 = 1;
 
 pub(crate) const PROTOCOL: Protocol = Protocol {
@@ -34,11 +33,9 @@ pub enum Question {
     /// Propose this value, and stream the node's events as [`Answer::Seen`] until the request is
     /// answered.
     Propose(Value),
-    /// Report the node's status.
     Status,
 }
 
-/// A node's answer.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Answer {
     /// An event at the node.
@@ -60,7 +57,6 @@ pub struct Status {
     pub promised: Option<Ballot>,
     /// The last proposal that the node accepted.
     pub accepted: Option<Proposal>,
-    /// The whole state as text.
     pub words: String,
 }
 
@@ -91,7 +87,6 @@ pub(crate) async fn read_question(
 pub struct Unreachable(Vec<String>);
 
 /// Sends a request to the first of `nodes` that can be reached. The channel yields [`Answer`]s.
-/// Fails if no node can be reached.
 pub async fn ask_any(
     nodes: impl IntoIterator<Item = (NodeId, SocketAddr)>,
     question: &Question,

@@ -15,13 +15,10 @@ pub struct Seen {
     /// The time of the event, in microseconds since 1970.
     pub at_us: u64,
     pub node: u64,
-    /// The event.
     pub what: What,
 }
 
-/// The kinds of events.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum What {
     /// The node received a message, possibly from itself.
     Heard { from: u64, message: Message },
@@ -94,7 +91,6 @@ impl Seen {
         }
     }
 
-    /// Formats the event as JSON.
     pub fn json(&self) -> Json {
         let mut json = match &self.what {
             What::Heard { from, message } => {
@@ -162,12 +158,10 @@ fn record_json(record: &Record) -> Json {
     }
 }
 
-/// Formats a ballot as JSON.
 pub(crate) fn ballot_json(ballot: Ballot) -> Json {
     json!({ "round": ballot.round, "proposer": ballot.proposer.0 })
 }
 
-/// Formats a proposal as JSON.
 pub(crate) fn proposal_json(proposal: &Proposal) -> Json {
     json!({ "ballot": ballot_json(proposal.ballot), "value": value_json(&proposal.value) })
 }

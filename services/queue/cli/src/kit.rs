@@ -16,7 +16,6 @@ use synod_kit::command::Command;
 use workload::model::Task;
 use workload::{MODEL_NAME, Tasks};
 
-/// The service's entries for the test tools.
 pub static KIT: Kit = Kit {
     simulations: &[(20, SIMULATIONS)],
     tortures: &[(20, &driver::TORTURE)],

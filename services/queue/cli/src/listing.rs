@@ -11,7 +11,6 @@ use synod_queue_core::{Answer, Listed, Question, Summary};
 use super::args::ListArgs;
 use super::client::{Call, Client, unexpected};
 
-/// The default of `--limit`.
 const LIMIT: usize = 100;
 /// Number of characters that a table shows of a task's texts.
 const MAX_CELL_CHARS: usize = 80;

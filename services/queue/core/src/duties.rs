@@ -18,7 +18,6 @@ const MIN_SWEPT: usize = 1_000;
 /// Maximum number of delays that one command ends.
 const MAX_BATCH: usize = 1_000;
 
-/// The timers of [`Watch`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[non_exhaustive]
 pub enum Timer {

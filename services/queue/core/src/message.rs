@@ -13,7 +13,6 @@ use crate::Name;
 /// Maximum length of the reason for a failure. Servers refuse a longer one.
 pub const MAX_REASON_BYTES: usize = 1_000;
 
-/// Adds a task.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Push {
     /// The client's random id. `None` if the client never repeats a request.
@@ -26,7 +25,6 @@ pub struct Push {
     pub work: Arc<str>,
 }
 
-/// Asks for a task.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Take {
     #[serde(default)]
@@ -37,14 +35,12 @@ pub struct Take {
     pub silence_ms: u64,
 }
 
-/// Reports that a task is done.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Done {
     #[serde(default)]
     pub client: Option<u64>,
     #[serde(default)]
     pub number: u64,
-    /// The attempt that finished the task.
     pub attempt: u64,
 }
 
@@ -97,7 +93,6 @@ pub struct Request {
     pub client: Option<u64>,
     /// As in [`Push`].
     pub number: u64,
-    /// The change that the client asks for.
     pub action: Action,
 }
 
@@ -106,7 +101,6 @@ pub struct Request {
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 #[non_exhaustive]
 pub enum Action {
-    /// Adds a task.
     Push {
         /// The description of the task.
         work: Arc<str>,
@@ -119,7 +113,6 @@ pub enum Action {
         /// Time without a report after which the attempt fails.
         silence_ms: u64,
     },
-    /// Removes a finished task.
     Done {
         /// The attempt that finished the task.
         attempt: u64,
@@ -150,7 +143,6 @@ pub(crate) const FREE_REASON_BYTES: usize = 32;
 
 impl Action {
     /// Whether the action counts against the memory quota, in some state of the queues.
-    #[must_use]
     pub fn may_grow(&self) -> bool {
         match self {
             Self::Push { .. } | Self::Limit { max_attempts: Some(_) } => true,
@@ -164,7 +156,6 @@ impl Action {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Failed {
-    /// The attempt.
     pub attempt: u64,
     /// Time before the task is offered again.
     #[serde(default)]
@@ -176,26 +167,21 @@ pub struct Failed {
     pub uncounted: bool,
 }
 
-/// The state of a task.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum State {
     /// A worker can take the task.
     Waiting,
-    /// The task waits for the end of a delay.
     Delayed,
-    /// A worker has the task.
     Taken,
     /// The task has failed too often. It stays until it is retried or purged.
     Dead,
 }
 
 impl State {
-    /// All states.
     pub const ALL: [Self; 4] = [Self::Waiting, Self::Delayed, Self::Taken, Self::Dead];
 
     /// The name in JSON and in commands.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Waiting => "waiting",
@@ -237,8 +223,6 @@ pub enum Response {
 }
 
 impl Command {
-    /// Encodes the command for the log.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         synod_codec::to_vec(self).into()
     }

@@ -15,7 +15,6 @@ const MAX_NAME_BYTES: usize = 64;
 #[serde(try_from = "String")]
 pub struct Name(Arc<str>);
 
-/// A text that is not a [`Name`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 #[error(
@@ -25,7 +24,6 @@ pub struct Name(Arc<str>);
 pub struct InvalidName;
 
 impl Name {
-    /// The name as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }

@@ -19,9 +19,7 @@ const MAX_PAGE_BYTES: usize = 256 << 10;
 pub enum Query {
     /// Asks for the numbers of waiting and of taken tasks in the default queue.
     Size,
-    /// Asks for a summary of every queue.
     Queues,
-    /// Asks about one queue.
     About(Name, Question),
 }
 
@@ -35,7 +33,6 @@ pub enum Question {
         /// The worker's attempt.
         attempt: u64,
     },
-    /// Asks for the queue's summary.
     Status {},
     /// Asks for a page of tasks, oldest first.
     List {
@@ -63,9 +60,7 @@ pub enum Answer {
     Size(u64, u64),
     /// The default queue, and the others by name.
     Queues(Vec<Summary>),
-    /// The summary of one queue.
     Status(Summary),
-    /// A page of tasks.
     Page {
         /// The tasks, oldest first.
         tasks: Vec<Listed>,
@@ -77,7 +72,6 @@ pub enum Answer {
 /// A queue's numbers of tasks in each [`State`], and its limit.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the fields are named after the states")]
 pub struct Summary {
     pub name: Name,
     pub waiting: u64,
@@ -87,13 +81,10 @@ pub struct Summary {
     pub max_attempts: Option<NonZeroU32>,
 }
 
-/// A task in a listing.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Listed {
-    /// The task's number.
     pub task: u64,
-    /// The task's state.
     pub state: State,
     /// Number of failed attempts since the push or the last retry.
     pub failures: u32,

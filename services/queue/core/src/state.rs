@@ -50,7 +50,6 @@ impl Queues {
         self.tasks.count(state)
     }
 
-    /// The number of tasks of all queues.
     pub fn total(&self) -> u64 {
         self.tasks.total()
     }

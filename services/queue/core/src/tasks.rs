@@ -19,7 +19,6 @@ pub(crate) struct Task {
     pub(crate) work: Arc<str>,
     /// Number of counted failures since the push or the last retry.
     pub(crate) failures: u32,
-    /// The reason for the last failure.
     pub(crate) reason: Option<Arc<str>>,
     /// The attempt of a taken task, or the delay of a delayed one. Unused in other states.
     pub(crate) timeout: Timeout,
@@ -53,7 +52,6 @@ pub(crate) struct Queue {
     pub(crate) max_attempts: Option<NonZeroU32>,
     /// The tasks by state and number.
     pub(crate) tasks: OrdMap<(State, u64), Task>,
-    /// The number of tasks in each state.
     pub(crate) counts: [u64; State::ALL.len()],
 }
 
@@ -76,7 +74,6 @@ pub(crate) struct Tasks {
     attempts: OrdMap<u64, Address>,
     /// The delayed tasks, by the number of their delay.
     delays: OrdMap<u64, Address>,
-    /// The number of tasks in each state.
     counts: [u64; State::ALL.len()],
     tasks_bytes: usize,
 }

@@ -15,7 +15,6 @@ mod attempts;
 mod clock;
 mod routes;
 
-/// The work queues, which every build has.
 pub static DECLARATION: Service = Service {
     shown: |node, group| {
         let handle: Handle<Queues, Oneshot<Queues>> = node.group(group)?;

@@ -7,10 +7,8 @@ use synod_service::commands::{Commands, Effect, Heading, Run, UpFlag};
 
 use crate::{CacheArgs, RedisArgs};
 
-/// The part of the command line for durable Redis.
 pub static REDIS_COMMANDS: Commands = Commands::of::<Redis>(&[Heading::Use.at(28, "redis")]);
 
-/// The part of the command line for the sharded cache.
 pub static CACHE_COMMANDS: Commands = Commands {
     up_flags: &[UpFlag {
         name: "safe",

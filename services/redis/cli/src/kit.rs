@@ -14,7 +14,6 @@ use synod_kit::command;
 use synod_kit::command::Command;
 use synod_redis_sim::durable as durable_sim;
 
-/// The service's entries for the test tools.
 pub static KIT: Kit = Kit {
     simulations: &[(40, SIMULATIONS)],
     tortures: &[(100, &driver::TORTURE), (101, &durable::TORTURE)],

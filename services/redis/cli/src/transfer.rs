@@ -46,14 +46,12 @@ use crate::read_failure;
 /// The number of databases of the durable mode, and Redis's default.
 const DATABASES: u64 = 16;
 
-/// The result of copying a key.
 enum Copied {
     Bytes(usize),
     /// The key no longer exists, or is left out with the user's consent.
     Gone,
 }
 
-/// The result of comparing a key.
 enum KeyMatch {
     Equal,
     /// The key has expired, or the source no longer has it.
@@ -84,7 +82,6 @@ struct Move<'a> {
     options: &'a MoveArgs,
     /// The only database that moves, if the URL names one.
     database: Option<u64>,
-    /// The number of the target's databases.
     target_databases: u64,
     is_target_sharded: bool,
     survey: Mutex<Survey>,

@@ -36,7 +36,6 @@ fn write_header(out: &mut Vec<u8>, kind: u8, count: usize) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// The receiver of the replies of an [exchange](Connection::exchange).
 pub trait Receiver {
     /// Takes the next encoded reply.
     fn receive(&mut self, reply: &[u8]);
@@ -83,7 +82,6 @@ impl From<Stream> for Connection {
 
 impl Connection {
     /// Connects to `host:port`, without logging in.
-    /// Errors: an error of the network or of TLS.
     pub async fn open(connector: &Connector, address: &str) -> io::Result<Self> {
         Ok(connector.connect(address).await?.into())
     }

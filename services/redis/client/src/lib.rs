@@ -36,11 +36,9 @@ const PASSWORD_VARIABLE: &str = "REDISCLI_AUTH";
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct DurableNode {
-    /// The node's id.
     pub id: u64,
     /// The address for clients, once the port is open.
     pub address: Option<String>,
-    /// The id of the leader, if the node knows one.
     pub leader: Option<u64>,
     /// Whether the port is open, and a majority has just confirmed that the node has caught up.
     pub ready: bool,
@@ -50,7 +48,6 @@ pub struct DurableNode {
     pub used_bytes: u64,
     /// The memory at which writes are refused.
     pub max_memory_bytes: u64,
-    /// The number of the node's clients.
     pub connections: u64,
 }
 
@@ -71,26 +68,21 @@ pub struct Client {
 impl Client {
     /// Creates a client with the [current](Connector::current) connector. `nodes` are HTTP
     /// addresses, and `timeout` limits each call.
-    #[must_use]
     pub fn new(nodes: Vec<String>, timeout: Duration) -> Self {
         let (connector, idle) = (Connector::current(), Mutex::default());
         Self { nodes, connector, timeout, preference: 0, is_durable: false, idle }
     }
 
     /// Spreads clients with consecutive numbers over the plain ports.
-    #[must_use]
     pub fn numbered(self, number: u64) -> Self {
         Self { preference: number as usize, ..self }
     }
 
     /// Makes calls go to the durable mode.
-    #[must_use]
     pub fn durable(self) -> Self {
         Self { is_durable: true, ..self }
     }
 
-    /// Whether calls go to the durable mode.
-    #[must_use]
     pub fn is_durable(&self) -> bool {
         self.is_durable
     }
@@ -304,7 +296,6 @@ fn check(address: &str, reply: Vec<u8>) -> Result<Vec<u8>, Error> {
 }
 
 /// Whether all hosts are up, every shard has a primary and replicas in sync, and no slots move.
-#[must_use]
 pub fn is_settled(status: &Status) -> bool {
     let are_shards_whole = status.shards.iter().all(|shard| {
         let mut replicas = shard.copies.iter().filter(|copy| Some(copy.host) != shard.primary);

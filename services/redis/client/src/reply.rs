@@ -57,12 +57,10 @@ fn parse<T: std::str::FromStr>(text: &[u8]) -> Option<T> {
     str::from_utf8(text).ok()?.parse().ok()
 }
 
-/// The message of an error reply, starting with its code.
 pub fn error(reply: &[u8]) -> Option<&[u8]> {
     split_line(reply)?.0.strip_prefix(b"-")
 }
 
-/// The value of an integer reply.
 pub fn integer(reply: &[u8]) -> Option<i64> {
     parse(split_line(reply)?.0.strip_prefix(b":")?)
 }

@@ -12,10 +12,8 @@ use crate::{Addresses, Import, Map, MoveId, Picture, Report, ShardId};
 /// Age at which a status no longer counts, and its host is taken to be down.
 const MAX_AGE: Duration = Duration::from_secs(2);
 
-/// The settings and the state of one host.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct HostStatus {
-    /// The addresses that the host announces.
     pub addresses: Addresses,
     /// The incarnation of the host's data directory.
     pub incarnation: u64,
@@ -27,13 +25,11 @@ pub struct HostStatus {
     pub is_stopping: bool,
     /// The version of the newest map that all copies on the host obey.
     pub version: u64,
-    /// The copies on the host.
     pub copies: SmallMap<ShardId, CopyStatus>,
     /// The moves whose slots the host receives.
     pub imports: SmallMap<MoveId, Import>,
 }
 
-/// The state of one copy of a shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct CopyStatus {
     /// The shard's epoch, as this host knows it.
@@ -50,9 +46,7 @@ pub struct CopyStatus {
     pub synced: Vec<NodeId>,
     /// The copy's position in the stream of writes. `None` while it has no complete data.
     pub offset: Option<u64>,
-    /// The number of keys.
     pub keys: u64,
-    /// The memory that keys and values take.
     pub used_bytes: u64,
     /// Whether the epoch began without keys, because no copy had survived.
     pub lost_keys: bool,
@@ -105,7 +99,6 @@ impl HostStatus {
 pub struct Survey(SmallMap<NodeId, (Instant, HostStatus)>);
 
 impl Survey {
-    /// Records the status that has just arrived from `node`.
     pub fn observe(&mut self, node: NodeId, status: HostStatus, now: Instant) {
         self.0.insert(node, (now, status));
     }

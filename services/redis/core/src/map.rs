@@ -53,7 +53,6 @@ pub struct Map {
     pub last_move: u64,
 }
 
-/// The addresses that a host announces, as `HOST:PORT`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Addresses {
     /// The port that speaks Redis Cluster.
@@ -80,7 +79,6 @@ pub struct Shard {
 /// Consecutive slots of one shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct SlotRange {
-    /// The slots.
     pub slots: Range<u16>,
     /// The shard that owns them.
     pub shard: ShardId,
@@ -89,19 +87,15 @@ pub struct SlotRange {
 /// A transfer of slots from one shard to another.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Move {
-    /// The name of this attempt.
     pub id: MoveId,
     /// The slots. They belong to `from` until the move has ended.
     pub slots: Range<u16>,
-    /// The source.
     pub from: ShardId,
     /// The epoch of the only primary of `from` that may send the slots.
     pub from_epoch: u64,
-    /// The target.
     pub to: ShardId,
     /// The epoch of the only primary of `to` that may receive the slots.
     pub to_epoch: u64,
-    /// The progress of the move.
     pub phase: Phase,
     /// The version of the map that sealed the move. 0 before that.
     pub sealed_in: u64,
@@ -120,13 +114,11 @@ pub enum Phase {
 impl Map {
     /// Whether the cache was started by a release that runs a transaction on several slots as one
     /// for each slot. Its clients may depend on that.
-    #[must_use]
     pub fn splits_transactions(&self) -> bool {
         self.version > 0 && self.last_move < FIRST_MOVE_WITHOUT_SPLITTING
     }
 
     /// The shard that owns `slot`. `None` before the cache has started.
-    #[must_use]
     pub fn shard_of(&self, slot: u16) -> Option<ShardId> {
         let position = self.ranges.partition_point(|range| range.slots.end <= slot);
         self.ranges.get(position).map(|range| range.shard)
@@ -138,14 +130,11 @@ impl Map {
         owned.map(|range| range.slots.clone())
     }
 
-    /// The number of slots that `shard` owns.
-    #[must_use]
     pub fn slot_count(&self, shard: ShardId) -> u16 {
         self.slots_of(shard).map(|slots| slots.end - slots.start).sum()
     }
 
     /// The move in which `shard` is the source or the target.
-    #[must_use]
     pub fn move_of(&self, shard: ShardId) -> Option<&Move> {
         self.moves.iter().find(|moving| moving.from == shard || moving.to == shard)
     }
@@ -156,7 +145,6 @@ impl Map {
     }
 
     /// The part of the map that the election follows.
-    #[must_use]
     pub fn layout(&self) -> Layout {
         let place = |(id, shard): (&ShardId, &Shard)| Placement {
             shard: id.0,
@@ -232,7 +220,6 @@ impl Map {
 
     /// The log command that makes this map the current one. It takes effect only on the map with
     /// the preceding version, so the proposal of a deposed leader cannot undo a later change.
-    #[must_use]
     pub fn command(&self) -> Vec<u8> {
         synod_codec::to_vec(&Command::Replace(self.clone()))
     }

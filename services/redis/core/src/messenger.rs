@@ -43,21 +43,16 @@ pub struct Messenger<R = Sound> {
     bases: SmallMap<(NodeId, Topic), Base>,
 }
 
-/// A request to a [`Messenger`].
 #[derive(Clone, Debug)]
 pub enum MessengerRequest {
-    /// A request to the election.
     Election(hosted::Request),
     /// Sends this host's status to all other nodes, as a delta.
     Status(HostStatus),
 }
 
-/// An event of a [`Messenger`].
 #[derive(Clone, Debug)]
 pub enum MessengerEvent {
-    /// The election's new assignments.
     Assigned(Assignments),
-    /// The status of another node.
     Received(Received),
 }
 

@@ -12,7 +12,6 @@ use crate::{Addresses, Map, MoveId, ShardId};
 /// The map and the results of elections, as one host knows them. Each change gives a new picture.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Picture {
-    /// This host.
     pub me: NodeId,
     /// Empty until the host has caught up with the log after its start.
     pub map: Arc<Map>,
@@ -25,20 +24,16 @@ pub struct Picture {
 pub struct Report {
     /// The version of the newest map that all copies on this host obey.
     pub version: u64,
-    /// The copies on this host.
     pub copies: Vec<CopyReport>,
     /// The moves whose slots this host receives as the target's primary, once their keys are copied.
     pub imports: SmallMap<MoveId, Import>,
 }
 
-/// The state of one copy of a shard.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CopyReport {
     /// The shard, and the facts that its election needs.
     pub election: hosted::CopyReport,
-    /// The number of keys.
     pub keys: u64,
-    /// The memory that keys and values take.
     pub used_bytes: u64,
 }
 

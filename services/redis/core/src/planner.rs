@@ -20,7 +20,6 @@ const START_DELAY: Duration = Duration::from_secs(3);
 /// Factor by which a host that announced its restart is awaited longer than one that failed.
 const RESTART_TIMEOUT_FACTOR: u32 = 20;
 
-/// The settings of a [`Planner`].
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub struct PlannerConfig {
@@ -72,7 +71,6 @@ impl Planner {
         Self { config, started: now, survey, last_status_at, sealed_at, next_move_at: now }
     }
 
-    /// Records the status that has just arrived from `node`.
     pub fn observe(&mut self, node: NodeId, status: HostStatus, now: Instant) {
         self.survey.observe(node, status, now);
         self.last_status_at.insert(node, now);

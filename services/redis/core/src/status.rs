@@ -12,7 +12,6 @@ use crate::{Addresses, Map, Move, MoveId, Phase, Shard, ShardId, Survey};
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Status {
-    /// Whether the cache runs in safe mode.
     pub safe: bool,
     /// The version of the map. 0 until the cache has started.
     pub version: u64,
@@ -20,19 +19,14 @@ pub struct Status {
     pub hosts: Vec<HostView>,
     /// The shards, by id.
     pub shards: Vec<ShardView>,
-    /// The moves in progress.
     pub moves: Vec<MoveView>,
 }
 
-/// One host.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct HostView {
-    /// The node's id.
     pub id: NodeId,
-    /// The address of the cluster port.
     pub cluster: String,
-    /// The address of the plain port.
     pub plain: String,
     /// Whether the host has sent its status recently. If not, its figures are 0.
     pub up: bool,
@@ -42,13 +36,10 @@ pub struct HostView {
     pub max_memory_bytes: u64,
 }
 
-/// One shard.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ShardView {
-    /// The shard's id.
     pub id: ShardId,
-    /// The number of slots.
     pub slots: u16,
     /// The first and the last slot of each range.
     pub ranges: Vec<[u16; 2]>,
@@ -60,45 +51,33 @@ pub struct ShardView {
     pub copies: Vec<CopyView>,
 }
 
-/// One copy of a shard.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct CopyView {
     /// The node that keeps the copy.
     pub host: NodeId,
-    /// Whether that node is up.
     pub up: bool,
     /// Whether the copy is the primary, or a replica that has caught up.
     pub in_sync: bool,
     /// The copy's position in the stream of writes, or 0.
     pub offset: u64,
-    /// The number of keys.
     pub keys: u64,
-    /// The memory that keys and values take.
     pub used_bytes: u64,
 }
 
-/// One move of slots.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct MoveView {
-    /// The move's id.
     pub id: MoveId,
-    /// The first slot that moves.
     pub first_slot: u16,
-    /// The last slot that moves.
     pub last_slot: u16,
-    /// The source.
     pub from: ShardId,
-    /// The target.
     pub to: ShardId,
-    /// The progress of the move.
     pub phase: Phase,
 }
 
 impl Status {
     /// Combines the map with the status of the hosts.
-    #[must_use]
     pub fn new(map: &Map, survey: &Survey) -> Self {
         let host = |(&id, addresses): (&NodeId, &Addresses)| HostView {
             id,

@@ -10,7 +10,6 @@ pub type Check = fn(&[u8], &Command, &[&[u8]]) -> Result<(), String>;
 /// Calls a command that writes nothing, with its reply.
 pub(crate) type RunRead = fn(&mut Reply<'_>, &mut dyn FnMut(&mut Reply<'_>));
 
-/// The settings of a [`Server`](crate::Server).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Config {

@@ -13,11 +13,9 @@ use crate::record::Record;
 /// Number of keys in one step, for which no command runs.
 const STEP_KEYS: usize = 256;
 
-/// Identifies a digest that is being computed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DigestId(u64);
 
-/// The result of [`Server::step_digest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DigestStep {
     /// The next bytes to hash. There may be none.
@@ -89,7 +87,6 @@ impl Server {
         step
     }
 
-    /// Frees a digest, whether it is complete or not.
     pub fn end_digest(&mut self, id: DigestId) {
         if self.state.digest.take_if(|digest| digest.id == id).is_some() {
             self.state.databases_mut().for_each(|(_, keyspace)| keyspace.end_digest());

@@ -19,7 +19,6 @@ pub struct Time {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LinkId(pub(crate) u64);
 
-/// Identifies a proposal or a confirmation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ticket {
     pub(crate) batch: BatchId,
@@ -51,7 +50,6 @@ pub enum Answer {
     Unknown,
 }
 
-/// Something for the driver to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// Propose an entry, and report to [`Server::proposed`](crate::Server::proposed).

@@ -20,7 +20,6 @@ const SUBCOMMANDS: [&str; 5] = [
 pub struct Listeners([BTreeMap<Vec<u8>, u64>; 3]);
 
 impl Listeners {
-    /// Sets the number of subscribers to `name`.
     pub fn set(&mut self, kind: Channel, name: &[u8], count: u64) {
         match count {
             0 => self.0[kind as usize].remove(name),
@@ -35,7 +34,6 @@ impl Listeners {
         self.count(kind, channel) + matching.map(|(_, count)| count).sum::<u64>()
     }
 
-    /// The number of subscribers to `name`.
     pub fn count(&self, kind: Channel, name: &[u8]) -> u64 {
         self.0[kind as usize].get(name).copied().unwrap_or(0)
     }

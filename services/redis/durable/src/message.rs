@@ -62,7 +62,6 @@ impl<'a> PipelineItem<'a> {
 pub struct Commands(Vec<u8>);
 
 impl Commands {
-    /// Appends a command.
     #[inline]
     pub fn push(&mut self, args: &[impl AsRef<[u8]>]) {
         self.0.reserve(args.iter().map(|arg| arg.as_ref().len() + 2).sum::<usize>() + 1);
@@ -95,7 +94,6 @@ impl Commands {
         });
     }
 
-    /// The size of the buffer.
     pub fn bytes(&self) -> usize {
         self.0.len()
     }
@@ -105,7 +103,6 @@ impl Commands {
         self.0.truncate(bytes);
     }
 
-    /// Whether there is no command.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -140,7 +137,6 @@ pub enum Channel {
 }
 
 impl Channel {
-    /// All kinds.
     pub const ALL: [Self; 3] = [Self::Plain, Self::Pattern, Self::Shard];
 
     pub(crate) fn read(input: &mut Reader<'_>) -> Result<Self, Malformed> {
@@ -149,7 +145,6 @@ impl Channel {
     }
 }
 
-/// The way in which a request's commands run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work {
     /// The commands run in order, until one blocks or the replies are large.
@@ -176,7 +171,6 @@ pub struct ReplyRoom {
 pub struct Request {
     /// The client's connection, by its number on its node.
     pub connection: u64,
-    /// The protocol of the replies.
     pub protocol: Protocol,
     /// The selected database.
     pub database: u8,
@@ -184,7 +178,6 @@ pub struct Request {
     pub rights: Option<Vec<u8>>,
     /// False if running the commands twice does no harm.
     pub may_write: bool,
-    /// The way in which the commands run.
     pub work: Work,
     pub commands: Commands,
     /// `None` if the gateway takes replies of any size.
@@ -196,7 +189,6 @@ pub struct Request {
     pub follows: Option<u64>,
 }
 
-/// The result of a [`Request`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Response {
     /// The replies of the commands that have run.
@@ -272,7 +264,6 @@ pub struct ClockReading {
     pub(crate) leader: u64,
     /// The batches before this log index are older than the reading.
     pub(crate) index: u64,
-    /// The time.
     pub clock_ms: u64,
 }
 
@@ -330,7 +321,6 @@ pub enum Down {
 }
 
 impl Up {
-    /// Appends the message.
     pub fn write(&self, out: &mut Vec<u8>) {
         match self {
             Self::Hello { gateway, fence, clock } => {
@@ -378,7 +368,6 @@ impl Up {
     }
 
     /// Reads a message.
-    /// Fails with [`Malformed`].
     pub fn read(bytes: &[u8]) -> Result<Self, Malformed> {
         if let Some(message) = Self::read_from_0_1_6(bytes) {
             return Ok(message);
@@ -429,7 +418,6 @@ impl Up {
 }
 
 impl Down {
-    /// Appends the message.
     pub fn write(&self, out: &mut Vec<u8>) {
         match self {
             Self::Welcome => _ = out.number(0),
@@ -441,7 +429,6 @@ impl Down {
     }
 
     /// Reads a message.
-    /// Fails with [`Malformed`].
     pub fn read(bytes: &[u8]) -> Result<Self, Malformed> {
         let input = &mut Reader(bytes);
         match input.number()? {

@@ -85,12 +85,10 @@ impl Server {
         }
     }
 
-    /// The settings.
     pub fn config(&self) -> &Config {
         &self.config
     }
 
-    /// This node's copy.
     pub fn state(&self) -> &State {
         &self.state
     }
@@ -129,7 +127,6 @@ impl Server {
         self.members = Some(members).filter(|members| !members.is_empty());
     }
 
-    /// Reports the log's leader.
     pub fn set_leader(&mut self, leader: Option<NodeId>) {
         let earlier = std::mem::replace(&mut self.known_leader, leader);
         if earlier == leader {
@@ -178,7 +175,6 @@ impl Server {
         self.gateway.cancel(request, self.time.elapsed_ms, &mut self.unrouted);
     }
 
-    /// [Cancels](Self::cancel) all requests.
     pub fn cancel_all(&mut self) {
         self.gateway.cancel_all(self.time.elapsed_ms, &mut self.unrouted);
     }
@@ -188,7 +184,6 @@ impl Server {
         self.gateway.abandon(request, &mut self.unrouted);
     }
 
-    /// Ends the watches of a connection.
     pub fn unwatch(&mut self, connection: u64) {
         self.gateway.send(Up::Unwatch(connection), &mut self.unrouted);
     }
@@ -230,7 +225,6 @@ impl Server {
         }
     }
 
-    /// Takes a message from the leader.
     pub fn receive_down(&mut self, link: LinkId, message: Down) {
         // The gateway has already decided on the requests of an earlier link.
         if self.gateway.link() == Some(link) {

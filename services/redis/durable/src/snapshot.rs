@@ -21,7 +21,6 @@ const BLOCK_BYTES: usize = 4 * CHUNK_BYTES;
 /// A snapshot whose reader lags by this much is completed in memory, so that it stops growing.
 const MAX_LAG_BYTES: usize = 16 << 20;
 
-/// Identifies a snapshot that is being written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SnapshotId(pub(crate) u64);
 
@@ -120,7 +119,6 @@ fn write_end(state: &State, records: &mut Vec<u8>) {
     Record::End { last: state.last, index: state.index, partial, received }.write(records);
 }
 
-/// The snapshots that are being written.
 #[derive(Debug, Default)]
 pub(crate) struct Snapshots(BTreeMap<SnapshotId, Writer>);
 
@@ -191,7 +189,6 @@ impl Snapshots {
 
 impl State {
     /// Reads a snapshot. `seed` is the secret key of the hash tables.
-    /// Fails with [`Malformed`].
     pub fn restore(
         seed: [u64; 4],
         mut chunks: impl Iterator<Item = Bytes>,

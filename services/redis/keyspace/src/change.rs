@@ -19,7 +19,6 @@ const PACKED_GROWTH_BYTES: usize = 128;
 
 impl Keyspace {
     /// Applies effects and dump chunks of another copy. Read `now` after receiving them.
-    /// Errors: fails if `effects` is not a sequence of whole effects.
     pub fn apply(&mut self, mut effects: &[u8], now: Now) -> Result<(), MalformedEffects> {
         let mut items = Vec::new();
         while !effects.is_empty() {

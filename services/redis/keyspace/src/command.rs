@@ -23,9 +23,7 @@ pub enum Kind {
 pub struct Flags(u8);
 
 impl Flags {
-    /// May change data.
     pub const WRITE: Self = Self(1);
-    /// Reads data and changes none.
     pub const READONLY: Self = Self(1 << 1);
     /// Is refused when memory is full.
     pub const DENYOOM: Self = Self(1 << 2);
@@ -40,7 +38,6 @@ impl Flags {
     /// May wait for another client's write.
     pub const BLOCKING: Self = Self(1 << 7);
 
-    /// Whether all of `flags` are set.
     pub fn contains(self, flags: Self) -> bool {
         self.0 & flags.0 == flags.0
     }
@@ -65,17 +62,14 @@ impl Flags {
 #[derive(Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Command {
-    /// The command, for `match`.
     pub id: Id,
     /// The name in lower case.
     pub name: &'static str,
-    /// The part of the cache that runs the command.
     pub kind: Kind,
     /// The group in Redis's manual.
     pub group: &'static str,
     /// Number of arguments. A negative number is a minimum.
     pub arity: i32,
-    /// Properties of the command.
     pub flags: Flags,
     /// Position of the first key, or 0 if no key has a fixed position.
     pub first_key: i32,
@@ -163,7 +157,6 @@ impl Command {
         self.flags.contains(Flags::WRITE)
     }
 
-    /// Whether the command reads data and changes none.
     pub fn is_readonly(&self) -> bool {
         self.flags.contains(Flags::READONLY)
     }

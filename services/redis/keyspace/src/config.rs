@@ -3,14 +3,12 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// The settings of a [`Keyspace`](crate::Keyspace).
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Secret key of the hash function, so that clients cannot construct colliding keys.
     pub seed: [u64; 4],
     /// Limit on the memory of keys, values and tables. Zero means no limit.
     pub max_memory_bytes: usize,
-    /// Selects the keys that are evicted at the memory limit.
     pub policy: Policy,
     /// Maximum length of a string. The default of 64 MiB is copied in some tens of milliseconds.
     pub max_value_bytes: usize,
@@ -35,19 +33,12 @@ impl Default for Config {
 pub enum Policy {
     /// Refuses writes that need memory.
     NoEviction,
-    /// Evicts the least recently used keys.
     AllKeysLru,
-    /// Evicts the least frequently used keys.
     AllKeysLfu,
-    /// Evicts any keys.
     AllKeysRandom,
-    /// Evicts the least recently used keys with an expiry.
     VolatileLru,
-    /// Evicts the least frequently used keys with an expiry.
     VolatileLfu,
-    /// Evicts any keys with an expiry.
     VolatileRandom,
-    /// Evicts the keys that expire soonest.
     VolatileTtl,
 }
 
@@ -98,7 +89,6 @@ impl FromStr for Policy {
     }
 }
 
-/// A name that is not an eviction policy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "`{0}` is not an eviction policy; use one of {names}",

@@ -39,7 +39,6 @@ pub struct Now {
 pub struct Stats {
     /// Keys, including expired keys that are not yet removed.
     pub keys: u64,
-    /// Keys that have a deadline.
     pub expiring_keys: u64,
     /// Memory that counts toward the limit.
     pub used_bytes: u64,
@@ -93,7 +92,6 @@ impl fmt::Debug for Keyspace {
 }
 
 impl Keyspace {
-    /// An empty keyspace in the role of a primary.
     pub fn new(config: Config) -> Self {
         Self {
             store: Store::new(config.seed),
@@ -265,12 +263,10 @@ impl Keyspace {
         self.store.keys - self.store.hidden.iter().map(|slot| self.slot_len(slot)).sum::<usize>()
     }
 
-    /// Whether [`Self::len`] is zero.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Number of keys in `slot`.
     pub fn slot_len(&self, slot: u16) -> usize {
         self.store.slot(slot).map_or(0, |slot| slot.table.len())
     }
@@ -286,7 +282,6 @@ impl Keyspace {
         entries.take(max).map(|entry| entry.key().to_vec()).collect()
     }
 
-    /// The current totals.
     pub fn stats(&self) -> Stats {
         Stats {
             keys: self.store.keys as u64,

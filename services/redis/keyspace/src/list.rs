@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 
 use crate::entry::allocated;
 
-/// One end of a list.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum End {
     Front,

@@ -7,7 +7,6 @@ use crate::number::{Digits, double_text};
 /// Maximum number of a client's bytes that an error message repeats.
 const QUOTED_BYTES: usize = 128;
 
-/// The version of the Redis protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {
     /// The protocol of a new connection.
@@ -67,7 +66,6 @@ impl<'a> Reply<'a> {
         self.skipped_bytes += part.skipped_bytes;
     }
 
-    /// The protocol in which replies are written.
     pub fn protocol(&self) -> Protocol {
         self.protocol
     }
@@ -99,7 +97,6 @@ impl<'a> Reply<'a> {
         }
     }
 
-    /// Writes `+OK`.
     #[inline]
     pub fn ok(&mut self) {
         self.raw(b"+OK\r\n");
@@ -115,12 +112,10 @@ impl<'a> Reply<'a> {
         self.line(b'-', text);
     }
 
-    /// Writes an integer.
     pub fn integer(&mut self, number: i64) {
         self.header(b':', number);
     }
 
-    /// Writes a binary string.
     pub fn bulk(&mut self, bytes: &[u8]) {
         if self.position() + bytes.len() <= self.max_position {
             self.out.reserve(bytes.len() + 16);
@@ -130,7 +125,6 @@ impl<'a> Reply<'a> {
         self.raw(b"\r\n");
     }
 
-    /// Writes a binary string, or null.
     pub fn optional(&mut self, bytes: Option<&[u8]>) {
         match bytes {
             Some(bytes) => self.bulk(bytes),
@@ -148,7 +142,6 @@ impl<'a> Reply<'a> {
         self.raw(self.choose(b"*-1\r\n", b"_\r\n"));
     }
 
-    /// Starts an array of `length` replies.
     pub fn array(&mut self, length: usize) {
         self.header(b'*', length as i64);
     }
@@ -161,7 +154,6 @@ impl<'a> Reply<'a> {
         }
     }
 
-    /// Starts a set of `length` replies.
     pub fn set(&mut self, length: usize) {
         self.header(self.choose(b"*", b"~")[0], length as i64);
     }
@@ -194,7 +186,6 @@ impl<'a> Reply<'a> {
         }
     }
 
-    /// Writes a floating-point number.
     pub fn double(&mut self, number: f64) {
         self.number_text(b',', &double_text(number));
     }
@@ -204,7 +195,6 @@ impl<'a> Reply<'a> {
         self.number_text(b'(', &digits.replace(['\r', '\n'], " "));
     }
 
-    /// Writes a boolean.
     pub fn boolean(&mut self, value: bool) {
         match self.protocol {
             Protocol::Resp2 => self.integer(value.into()),
@@ -212,17 +202,14 @@ impl<'a> Reply<'a> {
         }
     }
 
-    /// Writes the error for a reply that exceeds `max_bytes`.
     pub fn too_long(&mut self, max_bytes: usize) {
         self.error(&too_long(max_bytes));
     }
 
-    /// Writes the error for a wrong number of arguments.
     pub fn wrong_arity(&mut self, name: &str) {
         self.error(&wrong_arity(name));
     }
 
-    /// Writes the error for a command that the cache does not have.
     pub fn unknown_command(&mut self, args: &[&[u8]]) {
         let mut listed = String::new();
         for arg in args.iter().skip(1) {
@@ -255,7 +242,6 @@ impl<'a> Reply<'a> {
         self.error(&format!("ERR unknown command '{name}': {reason}"));
     }
 
-    /// Writes the error for a subcommand that the cache does not have.
     pub fn unknown_subcommand(&mut self, args: &[&[u8]]) {
         let [name, subcommand] = [0, 1].map(|at| quoted(args.get(at).copied().unwrap_or_default()));
         let name = name.to_uppercase();

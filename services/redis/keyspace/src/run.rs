@@ -58,7 +58,6 @@ const OVERFLOW: Error = Cow::Borrowed("ERR increment or decrement would overflow
 const TOO_LONG: Error =
     Cow::Borrowed("ERR string exceeds maximum allowed size (proto-max-bulk-len)");
 
-/// One execution of a command.
 pub(crate) struct Run<'a> {
     pub(crate) keyspace: &'a mut Keyspace,
     pub(crate) command: &'a Command,

@@ -46,7 +46,6 @@ fn hash_tag(key: &[u8]) -> Option<&[u8]> {
     (length > 0).then(|| &rest[..length])
 }
 
-/// A set of slots.
 pub(crate) struct SlotSet(Box<[u64; SLOTS / 64]>);
 
 impl Default for SlotSet {

@@ -17,7 +17,6 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// The watched key.
     pub fn key(&self) -> &[u8] {
         &self.key
     }
@@ -71,7 +70,6 @@ impl Watches {
 }
 
 impl Keyspace {
-    /// Starts to watch `key`.
     pub fn watch(&mut self, key: &[u8], now: Now) -> Watch {
         Watch {
             key: key.into(),

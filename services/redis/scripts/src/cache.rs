@@ -67,17 +67,14 @@ impl ScriptCache {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Number of scripts.
     pub fn len(&self) -> usize {
         self.lock().by_sha.len()
     }
 
-    /// Whether there are no scripts.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Total length of the scripts.
     pub fn bytes(&self) -> usize {
         self.lock().bytes
     }
@@ -113,7 +110,6 @@ impl ScriptCache {
         self.lock().by_rank.keys().take_while(|rank| !rank.is_loaded).count()
     }
 
-    /// Whether the script with this text is known.
     pub fn contains(&self, source: &[u8]) -> bool {
         self.lock().by_sha.contains_key(&sha1_hex(source))
     }
@@ -124,7 +120,6 @@ impl ScriptCache {
         sources.by_rank.values().map(|sha| sources.by_sha[sha].0.clone()).collect()
     }
 
-    /// Forgets all scripts.
     pub fn clear(&self) {
         *self.lock() = Sources::default();
     }

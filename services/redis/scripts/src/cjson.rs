@@ -14,7 +14,6 @@ use crate::native::{Budget, Invocation};
 const MAX_SETTING: usize = i32::MAX as usize;
 const MAX_PRECISION: usize = 14;
 
-/// The encoding of infinity and NaN.
 #[derive(Clone, Copy)]
 enum InvalidNumbers {
     Refused,

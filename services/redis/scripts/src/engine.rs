@@ -35,7 +35,6 @@ impl Default for Limits {
     }
 }
 
-/// The way in which a script has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
     /// By itself, with a result or an error.

@@ -13,7 +13,6 @@ pub(crate) enum Discovery {
     ForUsers,
 }
 
-/// The rights of a connection.
 pub(crate) struct Access {
     /// The name in permissions.
     service: &'static str,

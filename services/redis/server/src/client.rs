@@ -47,7 +47,6 @@ const REDIS_VERSION: &str = "7.2.4";
 
 pub(crate) const NOT_AN_INTEGER: &str = "ERR value is not an integer or out of range";
 
-/// The reason why a blocked client stops waiting.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Interruption {
     Timeout,
@@ -168,7 +167,6 @@ impl Client {
         })
     }
 
-    /// Records that requests have arrived.
     #[inline]
     pub(crate) fn note_activity(&self) {
         self.mailbox.last_active_s.store(self.front.started.elapsed().as_secs(), Ordering::Relaxed);

@@ -44,7 +44,6 @@ pub(crate) enum PortKind {
     Cluster,
     /// Looks like a single Redis server.
     Plain,
-    /// Serves the durable mode.
     Durable,
     /// Names the durable mode's leader, as Redis Sentinel does.
     Sentinel,
@@ -153,7 +152,6 @@ impl<B: Backend, F: Fn(Client) -> B + Clone + Send + Sync + 'static> synod_http:
     }
 }
 
-/// The reason why a batch of requests has ended.
 enum Pause {
     /// No complete request is left.
     NeedsInput,
@@ -178,7 +176,6 @@ struct Connection<B> {
     login_deadline: Option<Instant>,
 }
 
-/// Serves a connection until it ends.
 pub(crate) async fn serve(mut backend: impl Backend, stream: Stream) {
     let (front, mailbox) = (backend.client().front.clone(), backend.client().mailbox.clone());
     let wire = Wire::new(stream, front.budget.charge(), front.limits);

@@ -22,7 +22,6 @@ use crate::threads::DataThreads;
 /// Time after which the connections of a vanished client are closed.
 const SILENCE_MS: u64 = 60_000;
 
-/// The settings of a [`Front`].
 pub(crate) struct FrontOptions {
     /// The service's name in permissions.
     pub service: &'static str,
@@ -42,13 +41,11 @@ pub(crate) struct FrontOptions {
 /// Counters since the node's start.
 #[derive(Default, Debug)]
 pub(crate) struct Stats {
-    /// Connections that were accepted.
     pub connections: AtomicU64,
     /// Connections that were refused because all slots were taken.
     pub refused_connections: AtomicU64,
     /// Connections that were closed for a malformed request or an exceeded limit.
     pub dropped_connections: AtomicU64,
-    /// Requests that were received.
     pub commands: AtomicU64,
     /// Requests that were answered with `MOVED`.
     pub redirects: AtomicU64,

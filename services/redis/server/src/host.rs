@@ -31,7 +31,6 @@ use crate::sharded::Sharded;
 /// Interval between rounds of expiry, eviction and freeing, while there are commands or keys that expire.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The settings and connections that a [`Host`] starts with.
 pub(crate) struct HostOptions {
     pub front: FrontOptions,
     pub cluster_listeners: Vec<TcpListener>,
@@ -213,7 +212,6 @@ impl Host {
         self.picture.borrow().clone()
     }
 
-    /// Follows the picture.
     pub(crate) fn pictures(&self) -> watch::Receiver<Arc<Picture>> {
         self.picture.clone()
     }
@@ -222,7 +220,6 @@ impl Host {
         View { picture: self.picture(), shards: lock(&self.shards).clone(), now: now() }
     }
 
-    /// The copies on this host.
     pub(crate) fn shards(&self) -> Vec<Arc<Shard>> {
         lock(&self.shards).to_vec()
     }

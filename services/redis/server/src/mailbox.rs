@@ -45,7 +45,6 @@ pub(crate) struct Mailbox {
     pub(crate) budget: Arc<Budget>,
     backlog: Mutex<Backlog>,
     pub(crate) has_messages: Notify,
-    /// Whether the client has chosen RESP3.
     pub(crate) is_resp3: AtomicBool,
     pub(crate) is_blocked: AtomicBool,
     /// The index of the client's last command, and the node's uptime in seconds when that came.

@@ -20,7 +20,6 @@ impl PanicFlag {
         *self.0.borrow()
     }
 
-    /// Waits until the flag is raised.
     pub(crate) async fn raised(&self) {
         self.0.subscribe().wait_for(|is_raised| *is_raised).await.expect("this is a sender");
     }

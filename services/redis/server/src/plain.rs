@@ -174,7 +174,6 @@ impl Proxy {
         self.pending.push(self.memory.add(size_when_forwarded(args)).then(copy));
     }
 
-    /// Whether a command has no reply yet.
     pub(crate) fn is_pending(&self) -> bool {
         !self.pending.is_empty()
     }

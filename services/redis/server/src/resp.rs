@@ -19,7 +19,6 @@ const MAX_HEADER_BYTES: usize = 24;
 /// Number of argument positions for which a parser keeps memory between requests.
 const KEPT_SPANS: usize = 256;
 
-/// The size limits of one request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestLimits {
     /// Maximum length, with all framing. Below 4 GiB.

@@ -36,7 +36,6 @@ pub(crate) static PROFILE: Profile = Profile {
     ..Profile::new("cache")
 };
 
-/// The cache as a service of a node.
 pub static DECLARATION: Service = Service {
     other_groups: &[ELECTION_GROUP],
     check_settings: |file| {

@@ -20,7 +20,6 @@ pub(crate) struct Shard {
     panic: PanicFlag,
 }
 
-/// The contents of a [`Shard`].
 pub(crate) struct ShardState {
     pub keyspace: Keyspace,
     pub replication: ShardReplication,

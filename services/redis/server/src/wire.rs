@@ -24,7 +24,6 @@ pub(crate) const OUTPUT_BYTES: usize = 24 << 10;
 /// The transfer that restarts the stall timeout.
 const PROGRESS_BYTES: usize = 64 << 10;
 
-/// The reason why a connection ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum End {
     /// The client has left, or must get no further reply.

@@ -36,7 +36,6 @@ struct Call {
     floor: u64,
 }
 
-/// A granted lock.
 #[derive(Clone, Copy)]
 struct Grant {
     token: u64,

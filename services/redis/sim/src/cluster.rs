@@ -16,7 +16,6 @@ use crate::rules::Disabled;
 /// The time between two actions of a script.
 pub(crate) const STEP: Duration = Duration::from_millis(250);
 
-/// The settings of a cluster.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Setup {
     /// The number of founding hosts.
@@ -45,7 +44,6 @@ impl Cluster {
         Self { sim: Sim::new(plan, engines, (), checker, clients), members }
     }
 
-    /// Runs for one [`STEP`].
     pub(crate) fn step(&mut self) {
         self.sim.request(LOG, Token(0), Request::Members(self.members.clone()));
         self.sim.run_for(STEP);

@@ -8,7 +8,6 @@ use std::ops::Range;
 
 use crate::message::{Answer, Command};
 
-/// The number of keys.
 pub(crate) const KEYS: u8 = 12;
 /// The lifetime of a lock. It outlasts a failover.
 pub(crate) const LOCK_MS: u64 = 6000;
@@ -22,7 +21,6 @@ pub(crate) fn slot(key: u8) -> u16 {
     u16::from(key) * 1365 + 1300
 }
 
-/// Whether clients use the key as a lock.
 pub(crate) fn is_lock(key: u8) -> bool {
     key % 3 == 2
 }

@@ -111,7 +111,6 @@ pub(crate) enum Event {
         shard: ShardId,
         has_data: bool,
     },
-    /// A coverage point.
     Reached(&'static str),
 }
 

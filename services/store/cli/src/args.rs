@@ -157,7 +157,6 @@ pub(crate) struct KeyArgs {
     prefix: Option<Option<OsString>>,
 }
 
-/// The selected keys.
 pub(crate) enum Keys {
     One(OsString),
     Prefix(OsString),
@@ -218,7 +217,6 @@ pub(crate) struct TuningArgs {
 }
 
 impl TuningArgs {
-    /// The tuning from the arguments, with defaults filled in.
     pub(crate) fn tuning(&self) -> Tuning {
         Tuning::of(self.w, self.r, self.sloppy)
     }

@@ -5,7 +5,6 @@ use synod_cli::exit::{Exit, Result};
 use synod_cli::{LogFormat, block_on};
 use synod_service::commands::{Commands, Heading, Run};
 
-/// The service's part of the command line.
 pub static COMMANDS: Commands = Commands::of::<Command>(&[Heading::Use.at(20, "store")]);
 
 #[derive(Subcommand, Debug)]

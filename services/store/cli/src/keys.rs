@@ -190,10 +190,8 @@ pub(crate) fn as_ttl(seconds: u64) -> String {
     parts.map(|(count, unit)| format!("{count}{unit}")).collect()
 }
 
-/// The output of a scan.
 #[derive(Clone, Copy)]
 pub(crate) enum Show {
-    /// Keys with their values.
     Entries,
     Keys,
 }

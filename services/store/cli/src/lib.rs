@@ -21,7 +21,6 @@ use args::{Command, StoreArgs};
 pub use declaration::COMMANDS;
 use keys::Show;
 
-/// Runs the command.
 async fn run(StoreArgs { cluster, mut command }: StoreArgs) -> Result<Exit> {
     let json = cluster.json;
     if let Command::Put { value, .. } = &command {

@@ -178,7 +178,6 @@ fn convert(error: &synod_net::Error) -> Error {
 }
 
 /// Whether a node denied the call. The wire and the SDK have [`Error`] without such a variant.
-#[must_use]
 pub fn is_denial(error: &Error) -> bool {
     let Error::Invalid(why) = error else { return false };
 

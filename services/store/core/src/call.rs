@@ -11,25 +11,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Conflicts, Error, MAX_KEY_BYTES, MAX_N, MAX_VALUE_BYTES};
 
-/// A request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Call {
-    /// The name of the keyspace.
     pub keyspace: String,
-    /// The operation to perform.
     pub operation: Operation,
-    /// The quorum settings.
     pub tuning: Tuning,
 }
 
-/// An operation on a keyspace.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Operation {
-    /// Read this key.
     Get(Bytes),
-    /// Write or delete.
     Put {
-        /// The key to write.
         key: Bytes,
         /// `None` deletes.
         value: Option<Bytes>,
@@ -108,7 +100,6 @@ pub struct Answer {
 }
 
 impl Call {
-    /// Maximum number of calls in one client request.
     pub const MAX_AT_ONCE: usize = 64;
 
     /// Checks the size limits, and returns the call's approximate size in bytes.

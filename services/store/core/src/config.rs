@@ -2,10 +2,8 @@
 
 use synod_engine::{NodeId, Without};
 
-/// Maximum key length in bytes.
 pub const MAX_KEY_BYTES: usize = 4 << 10;
 
-/// Maximum value length in bytes.
 pub const MAX_VALUE_BYTES: usize = 512 << 10;
 
 /// A write is refused that would leave more siblings.
@@ -21,10 +19,8 @@ pub(crate) const MAX_HINT_BYTES: u64 = 256 << 20;
 /// The most copies that a keyspace may ask for.
 pub const MAX_N: u8 = 7;
 
-/// The settings of a node.
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
-    /// This node.
     pub node: NodeId,
     /// Interval between hellos to peers and checks for timeouts. An idle node of a healthy store
     /// lengthens it to a second.

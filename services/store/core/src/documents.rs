@@ -33,7 +33,6 @@ pub struct ExpiringKeyspace {
     pub ttl_ms: u64,
 }
 
-/// The request of `/store/keyspaces/drop`.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DropKeyspace {

@@ -39,7 +39,6 @@ pub enum Refusal {
     NotReady,
     /// The node has too many queued jobs or hints.
     Busy,
-    /// The node's disk is nearly full.
     DiskLow,
     /// The node's disk failed. Unlike after other refusals, the job may have been done.
     DiskFailed,

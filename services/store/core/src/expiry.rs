@@ -44,17 +44,14 @@ pub struct Deadline {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct TimedCall {
-    /// The call.
     pub call: Call,
     /// Must be the default unless the call writes a value.
     pub expiry: Expiry,
 }
 
-/// An answer, with the deadlines of its values.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct TimedAnswer {
-    /// The answer.
     pub answer: Answer,
     /// For each entry, the deadline of each of its values; `None` if a value never expires.
     pub deadlines: Vec<Vec<Option<Deadline>>>,
@@ -85,8 +82,6 @@ impl Expiry {
 }
 
 impl TimedCall {
-    /// See the fields.
-    #[must_use]
     pub fn new(call: Call, expiry: Expiry) -> Self {
         Self { call, expiry }
     }
@@ -120,8 +115,6 @@ impl TimedAnswer {
         self.answer.entries.iter().zip(self.deadlines.iter().map(Vec::as_slice))
     }
 
-    /// Whether any value of the answer has a deadline.
-    #[must_use]
     pub fn has_deadlines(&self) -> bool {
         self.deadlines.iter().flatten().any(Option::is_some)
     }

@@ -85,7 +85,6 @@ pub struct Batch {
 
 impl Batch {
     /// Whether the round cannot end, because the other nodes may lack rows that a salvage has lost.
-    #[must_use]
     pub fn has_unfilled_gaps(&self) -> bool {
         self.has_unfilled_gaps
     }
@@ -119,7 +118,6 @@ pub(crate) enum Stage {
 impl Done {
     /// Splits off the outcomes that need no sync, as a first output of the same task. It also lets the
     /// engine start the next batch.
-    #[must_use]
     pub fn take_preview(&mut self) -> Self {
         let Stage::Final { early } = &mut self.stage else {
             unreachable!("a preview has no preview")
@@ -141,10 +139,8 @@ impl Done {
     }
 }
 
-/// A replica's incarnation and row counts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Holdings {
-    /// The replica's incarnation.
     pub life: DiskIncarnation,
     /// Keys with values. After a start this grows until all rows were read once.
     pub keys: u64,

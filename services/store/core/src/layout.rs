@@ -18,7 +18,6 @@ const VIRTUAL_NODES: u32 = 256;
 /// A ring, with the owners of every partition worked out.
 #[derive(Clone, Hash, Debug, Default)]
 pub struct Layout {
-    /// The underlying ring.
     pub ring: Ring,
     /// The ids of all old and new nodes, sorted.
     ids: Vec<NodeId>,
@@ -41,7 +40,6 @@ pub(crate) struct Owners {
 
 impl Layout {
     /// Computes the owners of every partition of `ring`.
-    #[must_use]
     pub fn of(ring: Ring) -> Self {
         let ids: SmallSet<_> = ring.nodes.keys().chain(ring.next.keys()).copied().collect();
         let mut layout = Self { ring, ids: ids.into_iter().collect(), ..Self::default() };
@@ -74,7 +72,6 @@ impl Layout {
 
     /// The current owners of a key, and its owners after this round. `None` if the keyspace does
     /// not exist.
-    #[must_use]
     pub fn locate(&self, keyspace: &str, key: Bytes) -> Option<[Vec<NodeId>; 2]> {
         let Owners { old, new } =
             self.owners_of(&Address::of(self.ring.keyspace(keyspace)?.0, key));
@@ -82,7 +79,6 @@ impl Layout {
     }
 
     /// The keyspaces in which a quorum write may be on `node` and on no other node that is `up`.
-    #[must_use]
     pub fn keyspaces_that_need(&self, node: NodeId, up: &SmallSet<NodeId>) -> Vec<&str> {
         let (node, up) = (self.one(node), self.set(up.iter().copied()));
         self.keyspaces_where(|keyspace, owners| {
@@ -93,7 +89,6 @@ impl Layout {
     }
 
     /// The keyspaces in which some key has no quorum among `nodes`.
-    #[must_use]
     pub fn keyspaces_without_quorum(&self, nodes: &SmallSet<NodeId>) -> Vec<&str> {
         let nodes = self.set(nodes.iter().copied());
         self.keyspaces_where(|keyspace, owners| {
@@ -101,7 +96,6 @@ impl Layout {
         })
     }
 
-    /// The keyspaces with a partition that `is_affected`.
     fn keyspaces_where(&self, is_affected: impl Fn(u8, Owners) -> bool) -> Vec<&str> {
         let affected = self.ring.live_keyspaces().filter(|&(number, _)| {
             self.partitions().any(|span| is_affected(number, self.owners(number, span)))

@@ -15,7 +15,6 @@ use synod_engine::Class;
 
 use crate::{Holdings, Job, Outcome, Ring};
 
-/// A message between nodes.
 #[derive(Clone, Hash, Debug, Serialize, Deserialize)]
 pub enum Message {
     /// The sender's status.
@@ -26,7 +25,6 @@ pub enum Message {
         id: u64,
         /// The epoch of the ring that the sender uses for quorums.
         epoch: u64,
-        /// The job to run.
         job: Job,
     },
     /// The outcome of the job with this id.

@@ -38,10 +38,8 @@ use handoff::Handoff;
 use queue::Requester;
 use repair::Repair;
 
-/// Interval between the ticks of an idle node.
 const IDLE_TICK_MS: u64 = 1_000;
 
-/// One node of the store.
 #[derive(Clone, Debug)]
 pub struct Store {
     cluster: Cluster,

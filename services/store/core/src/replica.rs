@@ -310,7 +310,6 @@ impl<D: Disk> Replica<D> {
     }
 
     /// The row as it is on disk.
-    /// Fails if the disk fails.
     pub fn row_of(&self, keyspace: u8, key: bytes::Bytes) -> Result<Option<Row>, Fault> {
         self.row(&Address::of(keyspace, key))
     }

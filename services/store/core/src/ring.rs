@@ -135,26 +135,21 @@ impl Keyspace {
 }
 
 impl Ring {
-    /// The keyspace of this name, and its number.
-    #[must_use]
     pub fn keyspace(&self, name: &str) -> Option<(u8, &Keyspace)> {
         self.live_keyspaces().find(|(_, keyspace)| keyspace.name == name)
     }
 
-    /// The keyspaces that were not dropped, with their numbers.
     pub(crate) fn live_keyspaces(&self) -> impl Iterator<Item = (u8, &Keyspace)> {
         (0..).zip(&self.keyspaces).filter(|(_, keyspace)| !keyspace.is_dropped())
     }
 
     /// Whether rows must be transferred in this round, because the set of nodes changes or a node
     /// was lost.
-    #[must_use]
     pub fn is_moving(&self) -> bool {
         self.nodes != self.next || !self.lost.is_empty()
     }
 
     /// The incarnation with which `node` takes part, if it does.
-    #[must_use]
     pub fn incarnation(&self, node: NodeId) -> Option<DiskIncarnation> {
         let old = self.nodes.get(&node).filter(|_| !self.lost.contains(&node));
         self.next.get(&node).or(old).copied()

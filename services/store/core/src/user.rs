@@ -7,7 +7,6 @@ use synod_engine::Token;
 
 use crate::{Error, Members, Ring, TimedAnswer, TimedCall, View};
 
-/// A request to the engine.
 #[derive(Clone, Debug)]
 pub enum Request {
     /// A client's call; it is [answered](Event::Answered) once.
@@ -31,12 +30,10 @@ pub enum Request {
     },
 }
 
-/// An event from the engine.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// The result of a call.
     Answered(Token, Result<TimedAnswer, Error>),
-    /// The store's status.
     Status(Token, View),
     /// A ring to append to the log through the [`RingProposer`](crate::RingProposer). The engine proposes
     /// again if it is not committed.

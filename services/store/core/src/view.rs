@@ -12,9 +12,7 @@ use crate::{Holdings, Ring};
 /// The store as one node sees it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct View {
-    /// The reporting node.
     pub node: NodeId,
-    /// The reporting node's ring.
     pub ring: Ring,
     /// All nodes of the ring, and the reporting node.
     pub nodes: Vec<NodeView>,

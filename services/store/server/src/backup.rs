@@ -22,7 +22,6 @@ use crate::survivors::Survivors;
 use crate::tables::Tables;
 use page::Page;
 
-/// The functions that back up and restore rows.
 pub(crate) const EXTERNAL_DATA: ExternalData = ExternalData {
     items: "keys",
     count: |chunk| {

@@ -20,7 +20,6 @@ pub(crate) const SALVAGE_DIR: &str = "store-salvage";
 /// Time for which a repair from memory is reported. A disk that has damaged one file may damage more.
 const REPAIR_WARNING_TIME: Duration = Duration::from_hours(24);
 
-/// The damage that the worker has found, and its repairs.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Damage {
     /// Damage that waits for its repair.

@@ -21,7 +21,6 @@ use crate::server::{Rings, Server};
 /// Time after which a node's trouble is taken for real. Nodes that start are briefly silent.
 pub(crate) const TROUBLE_DELAY: Duration = Duration::from_secs(2);
 
-/// The [`Lifecycle`] of the tunable store.
 pub(crate) struct StoreLifecycle {
     pub(crate) server: Server,
     pub(crate) rings: Rings,

@@ -13,7 +13,6 @@ use tokio::time::sleep;
 
 use crate::server::{Rings, Server};
 
-/// The connection to the proposer.
 pub(crate) type ProposerHandle = DutiesHandle<Ring, Infallible>;
 
 /// Delay before a request that an overloaded node refused is repeated.

@@ -24,7 +24,6 @@ use crate::survivors::Survivors;
 use crate::worker::{Condition, Worker};
 use crate::{http, monitor};
 
-/// The log of rings.
 pub(crate) type Rings = Handle<Ring, Oneshot<Ring>>;
 
 /// Returns the seed of the engine's group, and a store to [open](Dormant::open) once the node runs.
@@ -175,7 +174,6 @@ impl User<Store> for Listener {
     }
 }
 
-/// A handle to the running store.
 #[derive(Clone)]
 pub(crate) struct Server {
     engine: EngineHandle<Store>,
@@ -276,7 +274,6 @@ impl Server {
         self.engine.request(Token(0), request).is_ok()
     }
 
-    /// Discards the ring that the engine has proposed, if any.
     pub(crate) fn discard_proposal(&self) {
         self.mail.lock().proposal = None;
     }

@@ -11,7 +11,6 @@ use crate::lifecycle::StoreLifecycle;
 /// The group of the row engine. It has no name, since it writes nothing to the node's log.
 const ENGINE: GroupId = GroupId(5);
 
-/// The tunable store as a service of a node.
 pub static DECLARATION: Service = Service {
     other_groups: &[ENGINE],
     offline: Offline::of::<StoreLifecycle>(),

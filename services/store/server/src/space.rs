@@ -57,7 +57,6 @@ impl Volume {
         }
     }
 
-    /// The directory of the rows.
     pub(crate) fn store_dir(&self) -> PathBuf {
         self.dir.join("store")
     }

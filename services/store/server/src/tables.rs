@@ -125,7 +125,6 @@ impl Tables {
         &self.handles.as_ref().expect("tables are not used after a fault").1
     }
 
-    /// Size of the current tables.
     fn table_bytes(&self) -> u64 {
         self.rows().disk_space()
     }

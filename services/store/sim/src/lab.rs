@@ -25,7 +25,6 @@ const KEYSPACE_PLACE: u8 = 1;
 /// Maximum virtual time for each stage of the preparation.
 const PREPARATION: Duration = Duration::from_secs(600);
 
-/// The system `quorums`.
 pub static LAB: Spec = Spec {
     title: "Quorums",
     group: "Replication",

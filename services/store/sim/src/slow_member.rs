@@ -32,7 +32,6 @@ const NOTICE: Duration = Duration::from_secs(3);
 /// The time after which every write has an answer: the timeout of a call, and a margin.
 const DRAIN: Duration = Duration::from_secs(3);
 
-/// The settings of a run.
 #[derive(Clone, Copy, Debug)]
 struct Setup {
     slow: NodeId,

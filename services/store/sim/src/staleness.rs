@@ -38,7 +38,6 @@ const MIX: Mix = Mix {
     ..Mix::CALM
 };
 
-/// The measurements of one tuning.
 #[derive(Clone, Debug)]
 pub struct Staleness {
     /// The number of stale reads for each of [`AFTER_MS`].

@@ -22,7 +22,6 @@ use crate::{Client, shown, slow_member};
 pub const MIXES: &[Mix] =
     &Mix::with_slow_links(&[Mix::DEFAULT, Mix::LOSSY, Mix::CRASHY, Mix::STEPPING]);
 
-/// The transports that the store supports.
 pub const TRANSPORTS: &[Transport] = &[Transport::Sessions];
 
 /// Coverage points that a set of runs must reach.

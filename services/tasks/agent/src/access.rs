@@ -22,7 +22,6 @@ const MAX_LOGIN_BYTES: u64 = 16 << 10;
 /// The response to a refused request.
 type Refusal = (StatusCode, String);
 
-/// The other end of a connection to the agent.
 #[derive(Clone)]
 pub(crate) struct Peer {
     source: Source,
@@ -117,7 +116,6 @@ impl Containers {
     }
 }
 
-/// The token in the header `Authorization`.
 pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
     headers.get(AUTHORIZATION)?.to_str().ok()?.strip_prefix("Bearer ")
 }

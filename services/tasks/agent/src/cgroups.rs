@@ -19,7 +19,6 @@ impl Cgroups {
         cgroups::Cgroups::open(configured).map(Self)
     }
 
-    /// Describes the enforced limits, for display.
     pub(crate) fn describe(&self) -> String {
         let memory = if self.has_memory() { "mem (cgroup)" } else { "mem (sampled)" };
         let cpu = if self.cpu_parent().is_some() { "cpus (cgroup)" } else { "not cpus" };

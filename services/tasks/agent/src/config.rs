@@ -52,7 +52,6 @@ struct Dns {
     domain: String,
 }
 
-/// The DNS server of a node.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct DnsSettings {
@@ -147,7 +146,6 @@ pub(crate) fn loopback(hostname: &str) -> Option<IpAddr> {
 
 impl Config {
     /// Reads the settings in `dir`.
-    /// The error is a message for the operator if the file is unreadable or invalid.
     pub fn read(dir: &Path) -> Result<Self, String> {
         let bounded = |file: File| io::read_to_string(file.take(MAX_FILE_BYTES as u64 + 1));
         let config = match File::open(dir.join(FILE)).and_then(bounded) {
@@ -207,7 +205,6 @@ impl Config {
         self.master
     }
 
-    /// The settings for the delivery of files.
     pub fn files(&self) -> &FileSettings {
         &self.files
     }

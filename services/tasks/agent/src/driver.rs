@@ -42,7 +42,6 @@ use crate::{Config, Ending, Placement, exec, logs, memory, node_fault, sandbox, 
 pub(crate) const STOP: Duration = Duration::from_secs(7);
 /// Interval between checks of the containers' deadlines.
 const TICK: Duration = Duration::from_millis(200);
-/// Interval between rounds of disk maintenance.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(2);
 const MAX_INPUTS: usize = 256;
 /// Queue length above which messages from executors are dropped.

@@ -34,7 +34,6 @@ const HOLE_BYTES: u64 = 128 << 10;
 /// The least size from which the file of times causes a rotation. It takes one block anyway.
 const MIN_TIMES_BYTES: u64 = 4_096;
 
-/// The paths of one log.
 pub(crate) struct Log {
     current: PathBuf,
     offset_file: PathBuf,

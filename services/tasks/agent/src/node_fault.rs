@@ -19,7 +19,6 @@ fn register(socket: net::UnixStream) -> io::Result<UnixStream> {
     UnixStream::from_std(socket)
 }
 
-/// The current fault of a node.
 pub(crate) type Faults = watch::Receiver<Option<String>>;
 
 /// Publishes each change of `health`.

@@ -71,7 +71,6 @@ fn read<T: DeserializeOwned>(path: &Path) -> Option<T> {
 }
 
 impl Record {
-    /// The record of a container, if it was started.
     pub(crate) fn read(home: &Path, id: ContainerId) -> Option<Self> {
         read(&path(home, id))
     }

@@ -70,7 +70,6 @@ pub(crate) fn retire(home: &Path, id: ContainerId) {
     File::open(path(home, id)).and_then(|dir| dir.set_modified(now)).ok();
 }
 
-/// The containers that have a sandbox.
 pub(crate) fn list(home: &Path) -> Vec<ContainerId> {
     let entries = fs::read_dir(home.join("sandboxes")).into_iter().flatten().flatten();
     entries.filter_map(|entry| id(&entry.file_name())).collect()

@@ -97,7 +97,6 @@ pub enum Stop {
 /// The reason why an agent has ended for good.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ending {
-    /// The agent was asked to stop.
     Stopped,
     /// Another process has the agent's id. A restart could take that id while the other restarts.
     Duplicate,
@@ -106,7 +105,6 @@ pub enum Ending {
 impl Ending {
     /// The exit code of the agent's process for [`Self::Duplicate`].
     pub const DUPLICATE_CODE: i32 = 3;
-    /// The message for [`Self::Duplicate`].
     pub const DUPLICATE_MESSAGE: &str = "another process runs as this agent, because its directory \
         was copied; delete the copy, and join its machine again";
 }

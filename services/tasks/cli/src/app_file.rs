@@ -85,7 +85,6 @@ const SYNONYMS: [(&str, &str); 21] = [
 const SIMILAR: f64 = 0.8;
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// The contents of an `app.toml`.
 #[derive(Debug)]
 pub(crate) struct AppFile {
     pub(crate) path: PathBuf,
@@ -95,7 +94,6 @@ pub(crate) struct AppFile {
     pub(crate) update: Update,
 }
 
-/// An error in the file.
 struct Mistake {
     /// The byte offset of the error; `None` if something is missing.
     offset: Option<usize>,
@@ -177,7 +175,6 @@ impl AppFile {
     }
 }
 
-/// A key with its value.
 struct Entry<'a> {
     key: &'a Spanned<DeString<'a>>,
     value: &'a Spanned<DeValue<'a>>,

@@ -119,7 +119,6 @@ pub(crate) struct Definition {
     pub(crate) health_interval: Duration,
 }
 
-/// The program of an app.
 #[derive(Debug)]
 pub(crate) enum Program {
     /// A program and its arguments. The list is not empty.

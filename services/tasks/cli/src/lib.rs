@@ -42,7 +42,6 @@ use args::{Command, Run, TasksArgs};
 pub use declaration::COMMANDS;
 use master::Master;
 
-/// Runs the command.
 fn run(args: TasksArgs, log_format: LogFormat) -> Result<Exit> {
     let json = args.json;
     let cluster = args.cluster.clone();

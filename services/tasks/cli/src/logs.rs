@@ -107,7 +107,6 @@ pub(crate) async fn last_lines(master: &mut Master, task: &Task) -> Vec<String> 
     lines
 }
 
-/// The result of [`copy`].
 pub(crate) struct Copied {
     /// The last overview.
     pub(crate) overview: Overview,

@@ -24,12 +24,10 @@ const MAX_SECRETS: usize = 64;
 /// Names in a sandbox that the agent uses.
 const RESERVED: [&str; 4] = ["stdout", "stderr", "stdout.1", "stderr.1"];
 
-/// The settings of an app's task.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct AppTask {
-    /// The secrets that the task gets.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub secrets: Vec<Secret>,
     /// The user whose login the task gets.
@@ -52,7 +50,6 @@ pub struct AppTask {
 /// A signal with which servers are asked to finish their work and exit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
-#[expect(missing_docs, reason = "the variants are the names of signals")]
 pub enum StopSignal {
     Term,
     Int,
@@ -90,7 +87,6 @@ pub struct Login {
 pub type Fetched<T, Refusal = String> = io::Result<std::result::Result<T, Refusal>>;
 
 impl AppTask {
-    /// Reads and checks the settings in a `TaskInfo`.
     pub fn read(task: Field<'_>) -> Result<Self> {
         let Some(settings) = task.at("synod").given() else { return Ok(Self::default()) };
         let settings =
@@ -126,7 +122,6 @@ pub fn check_variable(name: &str) -> Result<()> {
     Err("the variable of a secret has 1 to 128 letters, digits and _".into())
 }
 
-/// Checks the name of a volume in the sandbox.
 pub fn check_volume(name: &str) -> Result<()> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     let is_plain = (1..=63).contains(&name.len()) && name.bytes().all(is_allowed);

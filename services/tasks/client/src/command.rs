@@ -21,7 +21,6 @@ pub struct Command {
 }
 
 impl Command {
-    /// Parses a `CommandInfo`.
     pub fn read(info: Field<'_>) -> Result<Self> {
         let value = info.object()?.at("value").text()?.to_owned();
         let uris = Uri::read_all(info.at("uris"))?;
@@ -39,7 +38,6 @@ impl Command {
         Ok(Self { program, arguments, environment, uris })
     }
 
-    /// Builds a process that runs the command.
     pub fn process(&self) -> std::process::Command {
         let mut process = std::process::Command::new(&self.program);
         if let Some((name, arguments)) = self.arguments.split_first() {
@@ -61,14 +59,11 @@ pub enum Probe {
     Tcp(Option<u16>),
 }
 
-/// A `HealthCheck`.
 #[derive(Clone, Debug)]
 pub struct HealthCheck {
-    /// The method of the check.
     pub probe: Probe,
     /// Delay before the first check.
     pub delay: Duration,
-    /// Interval between checks.
     pub interval: Duration,
     pub timeout: Duration,
     /// Time after the start during which failures are ignored, unless a check has already passed.
@@ -119,16 +114,13 @@ impl HealthCheck {
 /// A task of the built-in executor.
 #[derive(Clone, Debug)]
 pub struct Launchable {
-    /// The command to run.
     pub command: Command,
-    /// The health check, if any.
     pub health: Option<HealthCheck>,
     /// Time from TERM to KILL, if the task specifies it.
     pub grace_ms: Option<u64>,
 }
 
 impl Launchable {
-    /// Reads a `TaskInfo`.
     pub fn read(task: Field<'_>) -> Result<Self> {
         Ok(Self {
             command: Command::read(task.at("command"))?,

@@ -146,14 +146,12 @@ pub struct Connector {
 impl Connector {
     /// A connector that keeps using a recently used instance while its agent is down, for as long as
     /// the instance accepts connections.
-    #[must_use]
     pub fn outlasting_agents() -> Self {
         Self { outlasts_agents: true, ..Self::default() }
     }
 
     /// Also uses an instance whose agent is down, if the master vouches for it. `nodes` returns
     /// the HTTP addresses of the nodes.
-    #[must_use]
     pub fn with_masters(self, nodes: impl Fn() -> Vec<String> + Send + Sync + 'static) -> Self {
         let witness: Witness = Arc::new(move |target| Box::pin(is_vouched_for(nodes(), target)));
         Self { witness: Some(witness), ..self }

@@ -35,16 +35,13 @@ pub enum ToProgram {
 /// A frame from the executor.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum FromProgram {
-    /// Standard output.
     Stdout(Vec<u8>),
-    /// Standard error.
     Stderr(Vec<u8>),
     /// The exit code as a shell reports it, or the reason why the program did not start. This is the last frame.
     End(Result<u8, String>),
 }
 
 /// Sends one frame.
-/// Fails if the connection has ended.
 pub async fn send(
     stream: &mut Framed<impl AsyncWrite + Unpin>,
     message: &(impl Serialize + Sync),

@@ -20,11 +20,9 @@ pub const PIECE_ROUTE: &str = "/tasks/files/piece";
 pub const DOWNLOAD_ROUTE: &str = "/tasks/files/download";
 /// Starts the `value` of a submitted file: `stored://SHA256/NAME`.
 pub const STORED: &str = "stored://";
-/// Maximum size of a submitted file or folder.
 pub const MAX_FILE_BYTES: u64 = 1 << 30;
 /// Minimum size of a piece other than the last.
 pub const MIN_PIECE_BYTES: usize = 64 << 10;
-/// Maximum size of a piece.
 pub const MAX_PIECE_BYTES: usize = 512 << 10;
 /// Maximum files of one command.
 pub const MAX_FILES: usize = 256;
@@ -34,7 +32,6 @@ const ARCHIVE_ENDINGS: [&str; 10] = [
     ".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tbz2", ".tar.xz", ".txz", ".tar.zst", ".tzst", ".zip",
 ];
 
-/// The place from which a file is fetched.
 #[derive(Clone, Debug)]
 pub enum Origin {
     /// The cluster's store of submitted files.
@@ -45,7 +42,6 @@ pub enum Origin {
     Local(PathBuf),
 }
 
-/// The way in which a file is put into the sandbox.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unpacking {
     /// The file is copied as it is.
@@ -71,24 +67,20 @@ impl Unpacking {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Uri {
-    /// The place from which the file is fetched.
     pub origin: Origin,
     /// The digest that the contents must have.
     pub sha256: Option<Digest>,
     /// The path of the file in the sandbox.
     pub name: PathBuf,
-    /// The way in which the file is put into the sandbox.
     pub unpacking: Unpacking,
     /// The folder in the sandbox that receives the entries of an archive. Empty for the sandbox.
     pub extract_to: PathBuf,
-    /// Whether the copy is made executable.
     pub is_executable: bool,
     /// Whether the agent caches the file. A cached archive is not itself left in the sandbox.
     pub is_cached: bool,
 }
 
 impl Uri {
-    /// Parses the list `uris`.
     pub fn read_all(uris: Field<'_>) -> Result<Vec<Self>> {
         match uris.each(Self::read)? {
             uris if uris.len() <= MAX_FILES => Ok(uris),
@@ -96,7 +88,6 @@ impl Uri {
         }
     }
 
-    /// Parses one entry of `uris`.
     pub fn read(uri: Field<'_>) -> Result<Self> {
         let value = uri.object()?.at("value").text()?.trim_start();
         let (origin, path) = read_origin(value)?;
@@ -156,7 +147,6 @@ fn read_origin(value: &str) -> Result<(Origin, &str)> {
     }
 }
 
-/// Parses an HTTP or HTTPS URL.
 pub fn parse_url(text: &str) -> Result<Url> {
     let url: Url = text.parse().map_err(|error| format!("{text:.200} is not a URL: {error}"))?;
     match (url.scheme_str(), url.authority()) {
@@ -168,7 +158,6 @@ pub fn parse_url(text: &str) -> Result<Url> {
     }
 }
 
-/// Parses a SHA-256 checksum.
 pub fn read_digest(field: Field<'_>) -> Result<Digest> {
     Ok(field.text()?.parse()?)
 }
@@ -186,7 +175,6 @@ pub fn stored_in(json: &str) -> impl Iterator<Item = Digest> {
     json.split(STORED).skip(1).filter_map(|rest| rest.get(..64)?.parse().ok())
 }
 
-/// Computes a [`Digest`].
 pub struct Hasher(Context);
 
 impl Default for Hasher {
@@ -196,19 +184,16 @@ impl Default for Hasher {
 }
 
 impl Hasher {
-    /// The digest of `bytes`.
     pub fn digest(bytes: &[u8]) -> Digest {
         let mut hasher = Self::default();
         hasher.update(bytes);
         hasher.finish()
     }
 
-    /// Adds bytes.
     pub fn update(&mut self, bytes: &[u8]) {
         self.0.update(bytes);
     }
 
-    /// The digest of all bytes.
     pub fn finish(self) -> Digest {
         Digest(self.0.finish().as_ref().try_into().expect("SHA-256 has 32 bytes"))
     }

@@ -23,9 +23,7 @@ pub type Response = hyper::Response<Incoming>;
 /// The kind of request.
 #[derive(Clone, Copy)]
 pub enum Ask<'a> {
-    /// `GET`.
     Get,
-    /// `POST` with this JSON body.
     Post(&'a Value),
     /// Upgrades the connection to this protocol.
     Upgrade(&'static str),
@@ -43,13 +41,11 @@ impl Ask<'_> {
 
 /// Sends a request to a local process: an agent, or a task for a health check. The caller sets the
 /// timeout.
-/// Fails if no response arrives.
 pub async fn ask_local(port: u16, path: &str, ask: Ask<'_>) -> io::Result<Response> {
     ask_task((Ipv4Addr::LOCALHOST, port).into(), path, ask).await
 }
 
 /// Like [`ask_local`], at any address.
-/// Fails if no response arrives.
 pub async fn ask_task(address: SocketAddr, path: &str, ask: Ask<'_>) -> io::Result<Response> {
     let client = Client::new(Connector::default(), Timeouts::new(Duration::MAX, Duration::MAX));
     Ok(client.send(&address.to_string(), &ask.request(path)).await?.into_inner())

@@ -126,9 +126,7 @@ fn write_compact(kind: u8, value: &impl Serialize, out: &mut Vec<u8>) {
 /// A request for part of a log.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Read {
-    /// The container whose log is read.
     pub container: ContainerId,
-    /// Whether to read standard error instead of standard output.
     pub is_stderr: bool,
     /// The byte offset to start at. A negative one counts from the end.
     pub offset: i64,
@@ -139,26 +137,22 @@ pub struct Read {
 pub struct Piece {
     /// The offset of the next piece.
     pub next: u64,
-    /// The log's contents.
     pub bytes: Vec<u8>,
 }
 
 /// The time at which a log's output from an offset up to the next stamp was written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Stamp {
-    /// The offset in the log.
     pub offset: u64,
     /// Milliseconds since 1970, on the agent's clock.
     pub at_ms: u64,
 }
 
-/// The receiving half of a link.
 pub struct Reader {
     half: Framed<ReadHalf<Stream>>,
     version: Version,
 }
 
-/// The sending half of a link.
 pub struct Writer {
     half: Framed<WriteHalf<Stream>>,
     version: Version,
@@ -197,7 +191,6 @@ pub async fn connect(masters: &mut Masters) -> io::Result<((Reader, Writer), Opt
 
 /// The backoff after `failures` consecutive failed or short links. It is random, so that agents do
 /// not reconnect all at once.
-#[must_use]
 pub fn pause(failures: u32) -> Duration {
     Duration::from_millis(random::u64() % (50 << failures.min(4)))
 }

@@ -34,12 +34,10 @@ const FAILOVER_MS: u64 = 600_000;
 pub struct Field<'a>(pub &'a str, pub &'a Value);
 
 impl<'a> Field<'a> {
-    /// The child field at `key`.
     pub fn at(self, key: &'a str) -> Self {
         Self(key, &self.1[key])
     }
 
-    /// Returns the field, or `None` if its value is missing.
     pub fn given(self) -> Option<Self> {
         (!self.1.is_null()).then_some(self)
     }
@@ -58,12 +56,10 @@ impl<'a> Field<'a> {
         self.must_be("an object", self.1.is_object().then_some(self))
     }
 
-    /// A string.
     pub fn text(self) -> Result<&'a str> {
         self.must_be("a string", self.1.as_str())
     }
 
-    /// A boolean.
     pub fn flag(self, default: bool) -> Result<bool> {
         Ok(self
             .maybe(|field| field.must_be("true or false", field.1.as_bool()))?
@@ -120,7 +116,6 @@ impl<'a> Field<'a> {
         self.each(read)
     }
 
-    /// A list of roles.
     pub fn roles(self) -> Result<Vec<Role>> {
         Ok(BTreeSet::from_iter(self.few(Self::name)?).into_iter().collect())
     }
@@ -195,7 +190,6 @@ impl<'a> Field<'a> {
         Ok(Resource { name: self.at("name").name()?, role, amount })
     }
 
-    /// A `FrameworkInfo`.
     pub fn framework(self) -> Result<Arc<FrameworkInfo>> {
         // Mesos skips capabilities that it does not know.
         let kind = |entry: Self| Ok(entry.1["type"].as_str().unwrap_or_default());
@@ -219,7 +213,6 @@ impl<'a> Field<'a> {
         }))
     }
 
-    /// An `ExecutorInfo`.
     pub fn executor(self) -> Result<ExecutorSpec> {
         self.at("container").maybe(check_container)?;
         let kind = match self.at("type").maybe(Self::text)? {

@@ -14,7 +14,6 @@ const MAX_RECORD_BYTES: usize = 16 << 20;
 
 /// Encodes one event. Sent as one chunk, it also suits clients that treat chunks as records. The
 /// JSON is ASCII, because some clients count characters instead of bytes.
-#[must_use]
 pub fn record(event: &Value) -> Bytes {
     let mut text = event.to_string();
     if !text.is_ascii() {
@@ -38,8 +37,6 @@ fn escape_non_ascii(json: &str) -> String {
 pub struct Events(Incoming, BytesMut);
 
 impl Events {
-    /// Reads events from the body of `response`.
-    #[must_use]
     pub fn of(response: Response) -> Self {
         Self(response.into_body(), BytesMut::new())
     }

@@ -7,7 +7,6 @@ use synod_tasks_core::{
     AgentId, AgentInfo, Amount, Container, Resource, Resources, Source, State, Status,
 };
 
-/// Each state with its name.
 pub const STATES: [(State, &str); 14] = [
     (State::Staging, "TASK_STAGING"),
     (State::Starting, "TASK_STARTING"),
@@ -49,7 +48,6 @@ pub fn framework_info(framework: &str, json: &str) -> Value {
     merged(&defaults.to_string(), known_fields(merged(json, Value::Null), FRAMEWORK_FIELDS))
 }
 
-/// The `ExecutorInfo` of a container.
 pub fn executor_info(container: &Container) -> Value {
     let (executor, framework) = (id(&container.executor.id), id(&container.framework));
     let ids = json!({ "executor_id": executor, "framework_id": framework });
@@ -70,7 +68,6 @@ pub(crate) fn status_extras(given: &Value) -> Value {
     known_fields(given.clone(), STATUS_FIELDS)
 }
 
-/// The name of a state.
 pub fn state(state: State) -> &'static str {
     STATES[state as usize].1
 }

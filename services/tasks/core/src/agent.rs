@@ -37,7 +37,6 @@ const SILENCE_MS: u64 = 8_000;
 /// The cause of a container's end: a Mesos reason code and a readable message.
 pub type Cause = (&'static str, Text);
 
-/// A request from an executor.
 #[derive(Clone, Debug)]
 pub enum ExecutorCall {
     /// Makes the link the executor's event stream. Lists its unacknowledged tasks and updates.
@@ -48,14 +47,12 @@ pub enum ExecutorCall {
     Message(Text),
 }
 
-/// An input to the agent.
 #[derive(Clone, Debug)]
 pub enum Input {
     /// There is a new link to a master.
     Connected,
     /// The link to the master broke.
     Disconnected,
-    /// A message from the master.
     Master(ToAgent),
     /// A request from an executor, which gets an [`Effect::Reply`].
     Executor(Link, (FrameworkId, ExecutorId), ExecutorCall),
@@ -76,7 +73,6 @@ pub enum Input {
     Tick,
 }
 
-/// An action that the driver must perform.
 #[derive(Clone, Debug)]
 pub enum Effect {
     /// Send this over the link to the master.
@@ -173,7 +169,6 @@ impl Agent {
         }
     }
 
-    /// The agent's id.
     pub fn id(&self) -> &AgentId {
         self.state.id.as_ref().expect("the agent generates an id when it starts")
     }

@@ -33,7 +33,6 @@ pub enum Restart {
 impl Restart {
     /// The policy of an app that names none. A service is an app of `apply`, or one with ports or a
     /// health check. If it exits with 0, it was stopped from outside or has given up.
-    #[must_use]
     pub fn default_for(is_service: bool, is_periodic: bool) -> Self {
         match (is_periodic, is_service) {
             (true, _) => Self::Never,
@@ -43,7 +42,6 @@ impl Restart {
     }
 
     /// The word in files and requests.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Always => "always",
@@ -53,10 +51,8 @@ impl Restart {
     }
 }
 
-/// The specification of an app.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AppSpec {
-    /// The app's name.
     pub name: AppName,
     /// A random id from the client, which identifies a repeated request.
     pub request: u64,
@@ -68,7 +64,6 @@ pub struct AppSpec {
     pub ports: u32,
     /// Initial number of instances.
     pub instances: u32,
-    /// The restart policy.
     pub restart: Restart,
     /// Attributes that an agent must have to run the app.
     pub attributes: Vec<(Text, Text)>,
@@ -93,7 +88,6 @@ pub(crate) enum Phase {
 /// A task of one instance. It is in the log before it is launched, so no later master launches another.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Slot {
-    /// The task that occupies the slot.
     pub task: Arc<Task>,
     /// The agent on which the task was launched.
     pub agent: AgentId,
@@ -124,7 +118,6 @@ impl Slot {
     }
 
     /// Whether the task has been healthy for the app's minimum time, and is not being stopped.
-    #[must_use]
     pub fn is_ready(&self) -> bool {
         self.end.is_none() && self.phase == Phase::Ready
     }
@@ -133,7 +126,6 @@ impl Slot {
 /// An app in the registry.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct App {
-    /// The app's specification.
     pub spec: Arc<AppSpec>,
     /// The desired number of instances.
     pub instances: u32,
@@ -179,13 +171,11 @@ impl App {
     }
 
     /// Whether the app runs once and serves nobody, so that only its end shows its success.
-    #[must_use]
     pub fn is_job(&self) -> bool {
         self.runs_once() && !self.spec.is_service()
     }
 
     /// A task that has ended without success, and that no other replaces.
-    #[must_use]
     pub fn final_failure(&self) -> Option<&Slot> {
         let (_, slot) = self.slots.range(..self.instances).find(|(instance, slot)| {
             slot.end.as_ref().is_some_and(|end| end.state != State::Finished)
@@ -217,7 +207,6 @@ impl App {
     }
 
     /// The time from which this instance needs a new task; `None` if it needs none.
-    #[must_use]
     pub fn due_ms(&self, instance: u32) -> Option<u64> {
         if instance >= self.runs().map_or(self.instances, |runs| runs.instances) {
             return None;
@@ -257,13 +246,11 @@ impl App {
     }
 
     /// Whether no task of the app runs or is due. A periodic app is idle between its runs.
-    #[must_use]
     pub fn is_idle(&self) -> bool {
         !self.has_live_task() && (0..self.instances).all(|instance| self.due_ms(instance).is_none())
     }
 
     /// Whether no task of the app runs or will run.
-    #[must_use]
     pub fn is_over(&self) -> bool {
         (self.instances == 0 || !self.is_periodic()) && self.is_idle()
     }

@@ -74,7 +74,6 @@ pub struct Cluster {
     pub policy: Policy,
     /// The replicated state.
     pub registry: Arc<Registry>,
-    /// The nodes of the cluster.
     pub nodes: Arc<Nodes>,
     /// The master's view of each agent.
     pub agents: Agents,
@@ -124,13 +123,11 @@ impl Cluster {
     }
 
     /// The registry entry of one of [`agents`](Self::agents).
-    #[must_use]
     pub fn admission(&self, agent: &AgentId) -> &Arc<Admission> {
         &self.registry.agents[agent]
     }
 
     /// The registry entry of one of [`frameworks`](Self::frameworks).
-    #[must_use]
     pub fn info(&self, framework: &FrameworkId) -> &Arc<FrameworkInfo> {
         &self.registry.frameworks[framework]
     }
@@ -144,7 +141,6 @@ impl Cluster {
         self.agents.get(agent)?.tasks.get(key)
     }
 
-    /// The container in which an executor runs.
     pub(crate) fn container(
         &self,
         agent: &AgentId,
@@ -206,7 +202,6 @@ impl Cluster {
     }
 
     /// The quantities that a role holds.
-    #[must_use]
     pub fn held_by(&self, role: &Role) -> Resources {
         let mut sum = Resources::default();
         let from = self.held.range((role.clone(), FrameworkId::from(""))..);
@@ -215,7 +210,6 @@ impl Cluster {
     }
 
     /// The dominant share of a role over its weight, in billionths.
-    #[must_use]
     pub(crate) fn weighted_share(&self, role: &Role) -> u64 {
         let share = self.held_by(role).dominant_share(&self.total);
         share.saturating_mul(1_000) / self.registry.weight(role)
@@ -229,7 +223,6 @@ impl Cluster {
     }
 
     /// All roles that have a framework, a weight, a quota or resources.
-    #[must_use]
     pub fn roles(&self) -> SmallSet<&Role> {
         let Registry { frameworks, weights, quotas, .. } = &*self.registry;
         let named = frameworks.values().flat_map(|info| &info.roles).chain(weights.keys());

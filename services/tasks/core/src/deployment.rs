@@ -57,7 +57,6 @@ impl Default for UpdateSettings {
 
 impl UpdateSettings {
     /// The settings of a new version that names none.
-    #[must_use]
     pub fn default_for(spec: &AppSpec) -> Self {
         match spec.has_health_check() {
             true => Self::default(),
@@ -155,7 +154,6 @@ pub(crate) struct Deployment {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Rollout {
-    /// The update's state.
     pub state: RolloutState,
     /// The version that was applied. After a rollback, the app runs [`App::version`] instead.
     pub version: u32,
@@ -200,19 +198,16 @@ impl AppSpec {
 
 impl App {
     /// The version that all instances should run.
-    #[must_use]
     pub fn version(&self) -> u32 {
         self.deployment.as_ref().map_or_else(first_version, |deployment| deployment.version)
     }
 
     /// The update settings. An app of `run` has the defaults.
-    #[must_use]
     pub fn settings(&self) -> UpdateSettings {
         self.deployment.as_ref().map(|deployment| deployment.settings).unwrap_or_default()
     }
 
     /// The specification of the current version, or of an earlier one that is kept.
-    #[must_use]
     pub fn spec_of(&self, version: u32) -> Option<&Arc<AppSpec>> {
         let earlier = self.definition_of(version).map(|earlier| &earlier.spec);
         (version == self.version()).then_some(&self.spec).or(earlier)
@@ -238,7 +233,6 @@ impl App {
     }
 
     /// Whether the app was only ever `run`, and has ended without being stopped.
-    #[must_use]
     pub fn is_finished_run(&self) -> bool {
         self.deployment.is_none() && self.instances > 0 && self.is_over()
     }
@@ -266,7 +260,6 @@ impl App {
     }
 
     /// The number of healthy instances that updates and drains keep.
-    #[must_use]
     pub fn promised(&self) -> u32 {
         self.instances.saturating_sub(self.max_unavailable())
     }
@@ -274,7 +267,6 @@ impl App {
 
 impl Cluster {
     /// The latest update of an app; `None` if the app was only ever `run`.
-    #[must_use]
     pub fn rollout(&self, app: &App) -> Option<Rollout> {
         let Deployment { version, applied, state, since_ms, setback, .. } =
             app.deployment.as_deref()?;

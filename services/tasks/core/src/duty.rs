@@ -75,7 +75,6 @@ pub struct Replicated {
 }
 
 impl Replicated {
-    /// Creates an empty registry.
     pub fn new(policy: Policy) -> Self {
         let rules = Without::default();
         let (registry, files) = Default::default();

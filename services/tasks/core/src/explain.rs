@@ -22,7 +22,6 @@ const NAMED: usize = 3;
 
 /// The reason why an agent's resources are not granted.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[expect(missing_docs, reason = "each is put into words below")]
 pub enum Obstacle {
     NoScheduler,
     Suppressed,
@@ -197,7 +196,6 @@ impl Cluster {
 
     /// Explains the state of the app, framework or task with this name, in sentences; `None` if
     /// there is none.
-    #[must_use]
     pub fn explain(&self, name: &str) -> Option<Vec<String>> {
         if let Some(app) = self.registry.apps.get(&name.into()) {
             return Some(self.explain_app(app));

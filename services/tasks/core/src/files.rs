@@ -46,15 +46,12 @@ impl FromStr for Digest {
 /// Identifies a part of a file.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct PieceId {
-    /// The digest of the contents.
     pub digest: Digest,
-    /// The length of the contents.
     pub bytes: u32,
 }
 
 /// A change of the [`FileStore`]. Applying one twice has the same effect as applying it once.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "fields are named after what they hold")]
 pub enum FileCommand {
     /// Adds a file, unless the store would exceed `limit_bytes`. For a known file it only sets the
     /// time of its last use.

@@ -21,7 +21,6 @@ const DUPLICATE_REPORTED_MS: u64 = 600_000;
 
 impl Cluster {
     /// The problems and gauges of the whole service.
-    #[must_use]
     pub fn health(&self) -> Health {
         let mut health = Health::default();
         let problems = self.app_problems().into_iter().chain(self.update_problems());
@@ -93,7 +92,6 @@ impl Cluster {
     }
 
     /// Whether an instance has ended early several times in a row, and has not run for long since.
-    #[must_use]
     pub fn keeps_failing(&self, app: &App) -> bool {
         app.slots.range(..app.instances).any(|(instance, slot)| match &slot.end {
             Some(end) => {
@@ -173,7 +171,6 @@ impl Cluster {
     }
 
     /// The tasks that must end before `node` may leave. Only volumes can be lost.
-    #[must_use]
     pub fn departure(&self, node: NodeId) -> Departure {
         let mut departure = self.progress_of(
             self.agents.keys().filter(|id| self.admission(id).info.node() == Some(node)),
@@ -187,7 +184,6 @@ impl Cluster {
     }
 
     /// The tasks that must end before an agent is drained, and the reason if they do not move.
-    #[must_use]
     pub fn drain_progress(&self, agent: &AgentId) -> Departure {
         let is_pending = self.agents.contains_key(agent) && !self.is_drained(agent);
         self.progress_of(is_pending.then_some(agent).into_iter())

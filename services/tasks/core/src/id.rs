@@ -57,7 +57,6 @@ names! {
     TaskId;
     /// An executor within its framework and agent.
     ExecutorId;
-    /// An offer.
     OfferId;
     /// A role: the unit among which resources are shared. The default is `*`.
     Role;

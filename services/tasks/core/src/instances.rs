@@ -46,7 +46,6 @@ impl Cluster {
     }
 
     /// The number of an app's instances whose task runs on a connected agent.
-    #[must_use]
     pub fn running_instances(&self, app: &App) -> usize {
         let is_running = |slot: &Slot| {
             self.agents.get(&slot.agent).is_some_and(|agent| agent.link.is_some())
@@ -69,7 +68,6 @@ impl Cluster {
     }
 
     /// Whether a task belongs in the address list: it is healthy, and is not about to be stopped.
-    #[must_use]
     pub fn is_listed(&self, agent: &AgentId, report: &Report) -> bool {
         let key = &report.task.key;
         if &*key.0 != BUILT_IN {
@@ -84,13 +82,11 @@ impl Cluster {
     }
 
     /// Whether a task was killed, or has left the address list and is about to be killed.
-    #[must_use]
     pub fn is_stopping(&self, agent: &AgentId, key: &TaskKey) -> bool {
         self.agents.get(agent).is_some_and(|agent| agent.tasks.is_stopping(key))
     }
 
     /// The version of an app's task; `None` once the registry no longer has the task.
-    #[must_use]
     pub fn version_of(&self, key: &TaskKey) -> Option<u32> {
         let (app, instance) = self.instance_of(key)?;
         let mut slots = app.slots.get(&instance).into_iter().chain(app.previous.get(&instance));

@@ -56,11 +56,9 @@ pub struct Unavailability {
 pub struct Window {
     /// At least one machine.
     pub machines: Vec<MachineId>,
-    /// The expected downtime.
     pub unavailability: Unavailability,
 }
 
-/// The options of a drain.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct DrainConfig {
     /// Upper bound for the time from TERM to KILL of each task.
@@ -69,7 +67,6 @@ pub struct DrainConfig {
     pub marks_gone: bool,
 }
 
-/// The progress of a drain.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum DrainState {
     /// The agent has tasks or executors, or the end of a task is not acknowledged.
@@ -83,7 +80,6 @@ pub enum DrainState {
 pub struct Drain {
     /// The options of the latest request.
     pub config: DrainConfig,
-    /// The progress.
     pub state: DrainState,
 }
 
@@ -152,20 +148,17 @@ impl Maintenance {
     }
 
     /// Whether no agent or machine is being drained.
-    #[must_use]
     pub fn is_idle(&self) -> bool {
         let mut drains = self.deactivated.values().flatten();
         self.down.is_empty() && drains.all(|drain| drain.state == DrainState::Drained)
     }
 
     /// The windows, in the operator's order.
-    #[must_use]
     pub fn schedule(&self) -> &[Window] {
         &self.schedule
     }
 
     /// Whether maintenance has started on this machine.
-    #[must_use]
     pub fn is_down(&self, machine: &MachineId) -> bool {
         self.down.contains(machine)
     }
@@ -177,7 +170,6 @@ impl Maintenance {
 
 /// A request to a framework to free the resources of an agent before a downtime.
 #[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "fields are named after what they hold")]
 pub struct InverseOffer {
     pub id: OfferId,
     pub framework: FrameworkId,
@@ -202,7 +194,6 @@ pub struct InverseOfferStatus {
 
 impl Cluster {
     /// The scheduled machine on which an agent runs, and its downtime.
-    #[must_use]
     pub fn scheduled_machine(&self, agent: &AgentId) -> Option<&(MachineId, Unavailability)> {
         let hosts = Some(&self.registry.maintenance.hosts).filter(|hosts| !hosts.is_empty())?;
         hosts.get(&*self.registry.agents.get(agent)?.info.hostname.to_ascii_lowercase())
@@ -223,7 +214,6 @@ impl Cluster {
     }
 
     /// Whether the agent gets no new tasks because of maintenance.
-    #[must_use]
     pub fn is_deactivated(&self, agent: &AgentId) -> bool {
         self.registry.maintenance.deactivated.contains_key(agent) || self.is_down(agent)
     }
@@ -253,7 +243,6 @@ impl Cluster {
     }
 
     /// The drain of an agent, whether it was requested for the agent, its machine or its node.
-    #[must_use]
     pub fn drain_of(&self, agent: &AgentId) -> Option<Drain> {
         self.requested_drain(agent).or_else(|| {
             let state = match self.is_vacant(agent) {
@@ -265,7 +254,6 @@ impl Cluster {
     }
 
     /// The progress of [`drain_of`](Self::drain_of).
-    #[must_use]
     pub fn drain_state(&self, agent: &AgentId) -> Option<DrainState> {
         self.drain_of(agent).map(|drain| drain.state)
     }

@@ -60,7 +60,6 @@ const UPDATE_RETRY_MS: u64 = 10_000;
 /// An input to the master. Each [`Link`] that is not a stream or connection gets one
 /// [`Output::Reply`].
 #[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "the messages are explained where they are defined")]
 pub enum Input {
     Agent(Link, ToMaster),
     Subscribe(Link, Subscription),
@@ -80,9 +79,7 @@ pub enum Input {
     Nodes(Arc<Nodes>),
 }
 
-/// An output of the master.
 #[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "the messages are explained where they are defined")]
 pub enum Output {
     Agent(ToAgent),
     Event(Event),

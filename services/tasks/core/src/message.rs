@@ -5,8 +5,6 @@
 //! agent's next [`Registration`] carries all state that the master needs, so nothing is repeated on
 //! a timer.
 
-#![expect(missing_docs, reason = "fields are named after what they hold")]
-
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -89,7 +87,6 @@ pub enum Operation {
     Unreserve(Resources),
 }
 
-/// An event for a scheduler.
 #[derive(Clone, Debug)]
 pub enum Event {
     Subscribed(FrameworkId),
@@ -167,13 +164,11 @@ pub enum Order {
 
 impl Order {
     /// [`Order::Run`] with the default options.
-    #[must_use]
     pub fn run(spec: Arc<AppSpec>) -> Self {
         Self::Run { spec, options: AppOptions::default() }
     }
 
     /// [`Order::Apply`] with the default options.
-    #[must_use]
     pub fn apply(spec: Arc<AppSpec>, settings: UpdateSettings) -> Self {
         Self::Apply { spec, settings, options: AppOptions::default() }
     }
@@ -200,7 +195,6 @@ pub enum Refusal {
     Unknown(String),
     /// The framework has no scheduler.
     NotSubscribed,
-    /// The request conflicts with the current state.
     Conflict(String),
 }
 
@@ -230,7 +224,6 @@ pub struct Registration {
     pub containers: Vec<Arc<Container>>,
 }
 
-/// A message from an agent to the master.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ToMaster {
     Register(Arc<Registration>),
@@ -258,14 +251,12 @@ pub struct Launch {
     /// Whether the container is to be started. If not, and it has ended meanwhile, the tasks are dropped: the master
     /// is about to offer its resources to others.
     pub is_new: bool,
-    /// The `FrameworkInfo`.
     pub framework: Json,
     /// The tasks, each with its `TaskInfo`.
     pub tasks: Vec<(Arc<Task>, Json)>,
     pub is_group: bool,
 }
 
-/// A message from the master to an agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ToAgent {
     Registered {
@@ -295,7 +286,6 @@ pub enum ToAgent {
     Duplicate(Text),
 }
 
-/// A message from an agent to an executor.
 #[derive(Clone, Debug)]
 pub enum ToExecutor {
     Subscribed { container: Arc<Container>, framework: Json },

@@ -25,7 +25,6 @@ impl Cluster {
     /// otherwise the host name with the start of the id.
     ///
     /// This looks at every agent. Use [`agent_names`](Self::agent_names) for a list.
-    #[must_use]
     pub fn agent_name(&self, id: &AgentId) -> String {
         let Some(admission) = self.registry.agents.get(id) else { return id.to_string() };
         let is_neighbor = |other: &AgentId| {
@@ -35,7 +34,6 @@ impl Cluster {
     }
 
     /// The [`agent_name`](Self::agent_name) of every agent in the registry.
-    #[must_use]
     pub fn agent_names(&self) -> BTreeMap<&AgentId, String> {
         let mut per_host = BTreeMap::<&str, usize>::new();
         for id in self.agents.keys() {

@@ -14,7 +14,6 @@ use crate::{AgentId, AgentInfo, Cluster, Text};
 pub const NODE_ATTRIBUTES: [&str; 2] = ["synod.node", "synod.incarnation"];
 
 /// The values of [`NODE_ATTRIBUTES`] for the agent of a node.
-#[must_use]
 pub fn node_attributes(node: NodeId, incarnation: Incarnation) -> [(Text, Text); 2] {
     let [node_key, incarnation_key] = NODE_ATTRIBUTES;
     [
@@ -56,7 +55,6 @@ impl Nodes {
 
 impl AgentInfo {
     /// The node that runs this agent, if one does.
-    #[must_use]
     pub fn node(&self) -> Option<NodeId> {
         self.attributes.get(NODE_ATTRIBUTES[0])?.parse().ok().map(NodeId)
     }
@@ -73,7 +71,6 @@ impl AgentInfo {
 
 impl Cluster {
     /// Whether the agent's tasks must move, because the agent, its machine or its node is drained.
-    #[must_use]
     pub fn is_draining(&self, agent: &AgentId) -> bool {
         self.runs_on(agent, &self.nodes.draining) || self.is_evacuated(agent)
     }

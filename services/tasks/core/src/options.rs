@@ -51,15 +51,12 @@ pub(crate) struct Limits {
 /// The schedule of a periodic app. The server evaluates it, because that needs the time zone database.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Schedule {
-    /// The cron expression.
     pub cron: Text,
-    /// The name of the time zone.
     pub time_zone: Text,
 }
 
 impl Schedule {
     /// Whether the schedule names times of day, with no `*` at the start of its hour, minute or second.
-    #[must_use]
     pub fn has_fixed_times(&self) -> bool {
         let mut time_of_day = self.cron.split_whitespace().rev().skip(3);
         !self.cron.trim().eq_ignore_ascii_case("@hourly")
@@ -67,7 +64,6 @@ impl Schedule {
     }
 }
 
-/// The runs of a periodic app.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Runs {
@@ -83,7 +79,6 @@ pub struct Runs {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PastVersion {
-    /// The version that was applied.
     pub version: u32,
     /// The start of the update.
     pub since_ms: u64,
@@ -147,7 +142,6 @@ impl AppSpec {
     }
 
     /// Whether the app has ports or a health check, so that its instances are expected to keep running.
-    #[must_use]
     pub fn is_service(&self) -> bool {
         self.ports > 0 || self.has_health_check()
     }
@@ -155,19 +149,16 @@ impl AppSpec {
 
 impl App {
     /// The settings that belong to no version.
-    #[must_use]
     pub fn options(&self) -> &AppOptions {
         &self.extras.options
     }
 
     /// The runs so far, if the app is periodic.
-    #[must_use]
     pub fn runs(&self) -> Option<Runs> {
         self.is_periodic().then_some(self.extras.runs)
     }
 
     /// Whether the latest run was stopped at its time limit.
-    #[must_use]
     pub fn has_timed_out(&self) -> bool {
         self.timed_run().is_some_and(|run| run.has_timed_out)
     }
@@ -183,7 +174,6 @@ impl App {
     }
 
     /// A number that each restart raises. It identifies a repeated request to restart.
-    #[must_use]
     pub fn generation(&self) -> u64 {
         u64::from(self.highest_version()) + self.extras.runs.count
     }

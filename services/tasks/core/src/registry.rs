@@ -33,7 +33,6 @@ const MAX_LEFT_VOLUMES: usize = 1_000;
 /// A framework's description of itself.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FrameworkInfo {
-    /// The display name.
     pub name: Text,
     /// The roles for which the framework gets offers.
     pub roles: Vec<Role>,
@@ -52,7 +51,6 @@ pub struct FrameworkInfo {
 pub struct AgentInfo {
     /// The host at which the agent's tasks are reached.
     pub hostname: Text,
-    /// The agent's resources, without reservations.
     pub resources: Resources,
     /// Labels of the agent, such as its rack.
     pub attributes: BTreeMap<Text, Text>,
@@ -74,11 +72,8 @@ pub enum Standing {
 /// An agent in the registry.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Admission {
-    /// The agent's latest description.
     pub info: Arc<AgentInfo>,
-    /// The agent's status.
     pub standing: Standing,
-    /// The time since which the agent has had this status.
     pub since_ms: u64,
     /// The reserved part of the agent's resources.
     pub reserved: Resources,

@@ -12,7 +12,6 @@ use crate::{Role, Text};
 /// A share of 1.
 const WHOLE: u128 = 1_000_000_000;
 
-/// The amount of one resource.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Amount {
     /// Thousandths of its unit, which is a core for `cpus` and a MiB for `mem` and `disk`.
@@ -21,14 +20,12 @@ pub enum Amount {
     Ranges(Vec<(u32, u32)>),
 }
 
-/// An amount of one resource.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Resource {
     /// The resource's name, such as `cpus`.
     pub name: Text,
     /// The role for which the resource is reserved.
     pub role: Option<Role>,
-    /// The quantity of the resource.
     pub amount: Amount,
 }
 
@@ -60,12 +57,10 @@ impl Resource {
 pub struct Resources(Vec<Resource>);
 
 impl Resources {
-    /// Iterates over the resources.
     pub fn iter(&self) -> impl Iterator<Item = &Resource> {
         self.0.iter()
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -117,7 +112,6 @@ impl Resources {
         }
     }
 
-    /// Adds `more`.
     pub fn add(&mut self, more: &Self) {
         more.iter().for_each(|resource| self.put(resource));
     }
@@ -149,7 +143,6 @@ impl Resources {
         self.0.retain(|resource| !resource.is_empty());
     }
 
-    /// The remainder after subtracting `less`.
     pub fn without(&self, less: &Self) -> Self {
         let mut rest = self.clone();
         rest.subtract(less);

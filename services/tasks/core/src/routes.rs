@@ -34,7 +34,6 @@ pub const REST_MS: u64 = 15_000;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct PortBinding {
     cluster: Option<u64>,
-    /// The app.
     pub app: AppName,
     /// The port of the task.
     pub port: u16,
@@ -69,7 +68,6 @@ pub struct Target {
 
 impl Target {
     /// An address that nobody confirms.
-    #[must_use]
     pub fn unconfirmed(host: Text, port: u16) -> Self {
         let claim = PortBinding { cluster: None, app: "".into(), port, fixed_port: None };
         Self { host, confirm_port: None, claim, key: Key::Agent("".into()), proxy_protocol: false }
@@ -92,7 +90,6 @@ pub enum Validity {
 
 impl Validity {
     /// The validity of a confirmation that was requested `age_ms` ago.
-    #[must_use]
     pub fn at(age_ms: u64) -> Self {
         match age_ms {
             ..RENEW_MS => Self::Fresh,
@@ -113,7 +110,6 @@ pub struct Holders {
 
 impl Holders {
     /// The true claim about these ports, if there is one. `table` has the agent's own routes.
-    #[must_use]
     pub fn claim(&self, port: u16, fixed_port: Option<u16>, table: &Table) -> Option<PortBinding> {
         let app = self.apps.get(&port.into())?;
         let is_routed = |port| table.get(&port).is_some_and(|(routed, _)| routed == app);
@@ -122,7 +118,6 @@ impl Holders {
     }
 
     /// Whether the agent confirms a claim.
-    #[must_use]
     pub fn confirms(&self, claim: &PortBinding, table: &Table) -> bool {
         self.confirms_all || self.claim(claim.port, claim.fixed_port, table).as_ref() == Some(claim)
     }
@@ -130,13 +125,11 @@ impl Holders {
 
 impl AgentInfo {
     /// The port at which the agent confirms claims.
-    #[must_use]
     pub fn confirm_port(&self) -> Option<u16> {
         self.attributes.get(CONFIRM_ATTRIBUTE)?.parse().ok()
     }
 
     /// The attributes that users and frameworks may see.
-    #[must_use]
     pub fn shown_attributes(&self) -> BTreeMap<&Text, &Text> {
         self.attributes.iter().filter(|(name, _)| &***name != SECRET_ATTRIBUTE).collect()
     }
@@ -144,7 +137,6 @@ impl AgentInfo {
 
 impl AppSpec {
     /// Whether the tasks expect the header of the PROXY protocol.
-    #[must_use]
     pub fn has_proxy_protocol(&self) -> bool {
         // Inside a string of the compact JSON, these quotes would be escaped.
         self.json.contains(r#""proxy_protocol":true"#)
@@ -160,7 +152,6 @@ impl Task {
 
 impl Registry {
     /// The host and first port of each ready task of an app.
-    #[must_use]
     pub fn ready_addresses(&self, app: &App) -> Vec<(Text, u16)> {
         self.ready_targets(app).map(|target| (target.host, target.claim.port)).collect()
     }
@@ -188,7 +179,6 @@ impl Registry {
     }
 
     /// The routes of all fixed ports.
-    #[must_use]
     pub fn routes(&self) -> Table {
         let row = |app: &App| {
             let (port, targets) = self.route(app)?;
@@ -206,7 +196,6 @@ impl Registry {
     }
 
     /// The hosts and claims of an app that the master confirms in place of a silent agent.
-    #[must_use]
     pub fn vouched_claims(&self, app: &App) -> Vec<(Text, PortBinding)> {
         let mut hosts = BTreeMap::<_, Vec<_>>::new();
         for agent in self.agents.values().filter(|agent| agent.standing == Standing::Admitted) {
@@ -231,7 +220,6 @@ impl Registry {
 impl Cluster {
     /// Whether another agent of the same host has given the first port of `task` to another app, as
     /// one does that has replaced `agent` after the loss of its directory.
-    #[must_use]
     pub fn is_port_reused(&self, agent: &AgentId, task: &Task) -> bool {
         let Some(port) = task.resources.ports().next() else { return false };
         let host = &self.admission(agent).info.hostname;

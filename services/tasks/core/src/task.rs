@@ -25,7 +25,6 @@ const RESTARTS_LABEL: (&str, &str) =
 /// The state of a task. Frameworks that are not partition-aware receive [`Lost`](Self::Lost) for
 /// all variants after it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "they are those of Mesos, and drawn above")]
 pub enum State {
     Staging,
     Starting,
@@ -45,31 +44,24 @@ pub enum State {
 
 impl State {
     /// Whether the task is over and its resources are free.
-    #[must_use]
     pub fn is_terminal(self) -> bool {
         self >= Self::Finished && !matches!(self, Self::Unreachable | Self::Unknown)
     }
 }
 
-/// The origin of a status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "the three parties")]
 pub enum Source {
     Master,
     Agent,
     Executor,
 }
 
-/// The status of a task at one time.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Status {
-    /// The task's state.
     pub state: State,
-    /// The origin of the status.
     pub source: Source,
     /// The Mesos reason code: `REASON_…`.
     pub reason: Option<Text>,
-    /// A readable explanation.
     pub message: Option<Text>,
     /// The result of the health check, if the task has one.
     pub healthy: Option<bool>,
@@ -82,21 +74,16 @@ pub struct Status {
 }
 
 impl Status {
-    /// Creates a status without optional fields.
-    #[must_use]
     pub fn new(state: State, source: Source, at_ms: u64) -> Self {
         let (reason, message) = (None, None);
         Self { state, source, reason, message, healthy: None, at_ms, uuid: None, more: None }
     }
 
-    /// Adds a reason code and a message.
-    #[must_use]
     pub fn because(self, reason: &str, message: &str) -> Self {
         Self { reason: Some(reason.into()), message: Some(message.into()), ..self }
     }
 
     /// Number of times that the task's agent has restarted it while no master answered.
-    #[must_use]
     pub fn restarts(&self) -> u32 {
         let (start, end) = RESTARTS_LABEL;
         let count = || self.more.as_ref()?.strip_prefix(start)?.strip_suffix(end)?.parse().ok();
@@ -150,13 +137,9 @@ impl RestartPermit {
 /// A task as a scheduler asks for it.
 #[derive(Clone, Debug)]
 pub struct TaskSpec {
-    /// The task's id.
     pub id: TaskId,
-    /// The display name.
     pub name: Text,
-    /// The agent on which to run the task.
     pub agent: AgentId,
-    /// The resources that the task uses.
     pub resources: Resources,
     /// The task's executor; `None` for a command.
     pub executor: Option<ExecutorSpec>,
@@ -166,7 +149,6 @@ pub struct TaskSpec {
     pub json: Json,
 }
 
-/// The kind of an executor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ExecutorKind {
     /// The built-in executor, for one command. Schedulers know nothing of it.
@@ -180,9 +162,7 @@ pub enum ExecutorKind {
 /// An executor as a scheduler asks for it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ExecutorSpec {
-    /// The executor's id.
     pub id: ExecutorId,
-    /// The executor's kind.
     pub kind: ExecutorKind,
     /// The resources that the executor uses in addition to its tasks.
     pub resources: Resources,
@@ -195,11 +175,9 @@ pub struct ExecutorSpec {
 pub struct Container {
     /// A random id, chosen by the master.
     pub id: ContainerId,
-    /// The owning framework.
     pub framework: FrameworkId,
     /// The role whose share the container counts against.
     pub role: Role,
-    /// The executor that runs in the container.
     pub executor: ExecutorSpec,
 }
 
@@ -209,7 +187,6 @@ impl Container {
     }
 }
 
-/// A task that was launched.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Task {
     /// The framework id and task id.
@@ -220,7 +197,6 @@ pub struct Task {
     pub role: Role,
     /// The resources that the task uses.
     pub resources: Resources,
-    /// The container in which the task runs.
     pub container: ContainerId,
     /// The task's executor; `None` for a command.
     pub executor: Option<ExecutorId>,
@@ -229,9 +205,7 @@ pub struct Task {
 /// An agent's report on a task.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Report {
-    /// The task that the report describes.
     pub task: Arc<Task>,
-    /// The current status.
     pub status: Arc<Status>,
     /// The oldest update that the task's scheduler has not acknowledged.
     pub pending: Option<Arc<Status>>,
@@ -239,7 +213,6 @@ pub struct Report {
 
 impl Report {
     /// Whether the task may still use its resources.
-    #[must_use]
     pub fn is_live(&self) -> bool {
         !self.status.state.is_terminal()
     }

@@ -41,7 +41,6 @@ const MAX_PIECES_IN_FLIGHT: usize = 8;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_PIECES: usize = MAX_FILE_BYTES as usize / MIN_PIECE_BYTES + 1;
 
-/// State shared by the uploads.
 struct Uploads {
     limit_bytes: u64,
     unused_ms: u64,

@@ -117,7 +117,6 @@ impl Front {
         (front, inputs)
     }
 
-    /// The HTTP address of a node.
     pub(crate) fn address(&self, node: NodeId) -> Option<String> {
         self.group.http_address(node).or_else(|| self.addresses.get(&node).cloned())
     }

@@ -28,7 +28,6 @@ const HAS_AGENTS: bool = cfg!(target_os = "linux");
 const WITHOUT_AGENTS: &str =
     "tasks: the agents are left out, because they need Linux. No task runs here.";
 
-/// The cluster manager as a service of a node.
 pub static DECLARATION: Service = Service {
     offline: Offline::of::<TasksLifecycle>(),
     backup: BACKUP,

@@ -28,7 +28,6 @@ const HOLD: Duration = Duration::from_secs(3);
 /// Maximum held requests, so that the node keeps slots for others. Further ones are answered at once.
 const MAX_HELD: usize = 256;
 
-/// State shared by all held requests.
 pub(crate) struct Watchers {
     permits: Semaphore,
     /// The latest view, with a time at which it had not been taken yet.

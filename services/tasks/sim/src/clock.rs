@@ -39,7 +39,6 @@ impl Host<'_, '_> {
         }
     }
 
-    /// The first inputs of a master on this node.
     pub(crate) fn start_inputs(&mut self) -> [DutyInput; 2] {
         // A counter keeps incarnations distinct when a shrunk run draws only zeros.
         let (incarnation, now) = (self.world.new_id(), self.read_clocks());

@@ -118,7 +118,6 @@ impl Machine {
         self.executors.values().flat_map(|executor| executor.running.values())
     }
 
-    /// The number of executors that run on this machine.
     pub fn executor_count(&self) -> usize {
         self.executors.len()
     }
@@ -266,7 +265,6 @@ impl Host<'_, '_> {
         self.send_to_agent(machine, Some(Input::Exited(container, KILLED, None)));
     }
 
-    /// Performs an effect of the agent.
     pub(crate) fn perform(&mut self, number: usize, agent: &AgentId, effect: Effect) {
         let machine = &mut self.world.machines[number];
         match effect {

@@ -45,7 +45,6 @@ pub struct Scheduler {
     is_stream_blocked: bool,
     /// The offers that the scheduler has not answered.
     pub offers: Vec<Arc<Offer>>,
-    /// The errors that the scheduler has received.
     pub errors: Vec<String>,
 }
 

@@ -155,7 +155,6 @@ impl Simulation {
         self.world.borrow()
     }
 
-    /// Mutable access to the machines, frameworks and schedulers.
     pub fn world_mut(&self) -> RefMut<'_, World> {
         self.world.borrow_mut()
     }
@@ -221,7 +220,6 @@ impl Simulation {
     }
 
     /// Sends an operator's request.
-    /// Errors: the master's refusal.
     pub fn order(&mut self, order: &Order) -> Result<(), Refusal> {
         let reply = self.ask(&|link| Input::Order(link, order.clone()));
         self.pass(STEP_MS);
@@ -343,12 +341,10 @@ impl Simulation {
         BTreeSet::from_iter(tasks.map(|task| task.key.1.to_string())).into_iter().collect()
     }
 
-    /// The number of tasks that run on each machine.
     pub fn tasks_per_machine(&self) -> Vec<usize> {
         self.world().machines.iter().map(|machine| machine.running().count()).collect()
     }
 
-    /// The commands in the log.
     pub fn commands(&self) -> Vec<Bytes> {
         self.world().log.commands.clone()
     }
@@ -384,7 +380,6 @@ impl Simulation {
         }
     }
 
-    /// Makes a scheduler kill a task.
     pub fn kill(&mut self, scheduler: usize, task: &str) -> Link {
         self.call(scheduler, Call::Kill { task: task.into(), agent: None, grace_ms: None })
     }

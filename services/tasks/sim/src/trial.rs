@@ -64,11 +64,9 @@ pub(crate) const APP: &str = "web";
 pub(crate) const INSTANCES: u32 = 2;
 /// Maximum seconds until all killed tasks have ended and the app is complete.
 const KILL_SECONDS: usize = 60;
-/// Maximum seconds for the last update.
 const UPDATE_SECONDS: usize = 60;
 pub(crate) const SURVIVES_BROKEN_MACHINE: &str = "one broken machine does not fail an update";
 
-/// Runs the plan's seed with these `rules`.
 pub fn run(plan: Plan, rules: Without) -> Run {
     let is_supported = TRANSPORTS.contains(&plan.transport);
     let mut simulation =

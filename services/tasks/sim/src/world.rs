@@ -33,7 +33,6 @@ pub(crate) const FIRST_REQUEST_ALARM: u64 = 3;
 
 /// All state outside the engines. A node resets its volatile part when it starts.
 pub struct World {
-    /// The machines that run agents.
     pub machines: Vec<Machine>,
     /// The frameworks, in order of creation.
     pub frameworks: Vec<Framework>,

@@ -57,7 +57,6 @@ pub(crate) fn unsaved(home: &Home) -> String {
     )
 }
 
-/// The answer of a machine to `ps`.
 enum Answer {
     Report(Box<Report>),
     /// Some of its processes may be alive.

@@ -42,7 +42,6 @@ pub struct Progress {
     pub has_synced: bool,
 }
 
-/// The result of serving a need.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Served {
     /// The world has consumed an entry. Repeat the call.
@@ -73,7 +72,6 @@ impl Buffer {
         Self { rules, ..Self::default() }
     }
 
-    /// Applies a command from the engine.
     pub fn order(&mut self, order: Order) {
         match order {
             Order::Replay(entries) => self.unread.extend(entries),
@@ -94,7 +92,6 @@ impl Buffer {
         self.is_live
     }
 
-    /// Whether there is progress to [`take`](Self::take).
     pub fn has_progress(&self) -> bool {
         self.progress_bytes > 0
     }

@@ -17,7 +17,6 @@ pub struct Entry {
     /// The low half of the rolling hash after each call since the previous entry, four bytes per
     /// call.
     pub checks: Bytes,
-    /// The clock readings.
     pub time: Time,
     /// The inputs that arrived since the previous entry.
     pub inputs: Vec<Inbound>,
@@ -27,7 +26,6 @@ pub struct Entry {
 
 impl Entry {
     /// The approximate encoded size.
-    #[must_use]
     pub fn size_bytes(&self) -> usize {
         const TIME_AND_LENGTHS: usize = 18;
         let inputs: usize = self.inputs.iter().map(Inbound::size_bytes).sum();
@@ -80,7 +78,6 @@ pub enum LogStop {
     Limit(u64),
     /// The log's disk has too little free space.
     DiskFull,
-    /// A write or a sync of the log's file failed.
     WriteFailed,
 }
 

@@ -25,9 +25,7 @@ pub struct Folder {
 /// A file system object in a folder.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Item {
-    /// A directory.
     Directory,
-    /// A file with these bytes.
     File(Bytes),
     /// A symbolic link to this path.
     Symlink(String),
@@ -76,9 +74,7 @@ pub struct Patch {
 /// The metadata of a changed path. Times are nanoseconds since 1970.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Attributes {
-    /// The access time.
     pub accessed_ns: u64,
-    /// The modification time.
     pub modified_ns: u64,
     /// The permission bits, if the object came from the host. WASI cannot set any.
     pub mode: Option<u32>,
@@ -100,7 +96,6 @@ pub struct Piece {
     pub size_bytes: u64,
     /// The position of `data` in the transfer.
     pub offset: u64,
-    /// The bytes of this piece.
     pub data: Bytes,
 }
 

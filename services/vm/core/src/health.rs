@@ -20,7 +20,6 @@ pub struct Health {
 
 impl Health {
     /// Whether the replica has no fault.
-    #[must_use]
     pub fn is_good(self) -> bool {
         self.interface.is_none() && self.arbiter.is_none()
     }

@@ -11,7 +11,6 @@ use synod_engine::{Class, NodeId};
 
 use crate::{Entry, Health, Inbound, LogStop, Notice, Order, Outbound, Position, Progress, Status};
 
-/// A message between two nodes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Message {
     /// To all, at every tick and whenever the sender's standing changes. A spare only answers the
@@ -91,7 +90,6 @@ pub enum Message {
 
 impl Message {
     /// Whether the message travels on the logging channel, between a primary and its backup.
-    #[must_use]
     pub fn is_on_logging_channel(&self) -> bool {
         matches!(
             self,
@@ -122,7 +120,6 @@ impl fmt::Display for Message {
     }
 }
 
-/// A request from the driver to the engine.
 #[derive(Clone, Debug)]
 pub enum Request {
     /// At a relay: pass this on to the guest. At a primary: the same, for an input that is not
@@ -142,7 +139,6 @@ pub enum Request {
     Halt(String),
 }
 
-/// An event from the engine to the driver.
 #[derive(Clone, Debug)]
 pub enum Event {
     /// At a relay: the next output of the guest. At a primary: the next released output that is not
@@ -177,7 +173,6 @@ pub enum Task {
     Claim(u64),
 }
 
-/// The result of a task.
 #[derive(Clone, Debug)]
 pub enum Done {
     /// The guest has started at this position.

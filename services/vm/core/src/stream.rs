@@ -25,9 +25,7 @@ impl StreamId {
     /// Standard input. Its window opens on the guest's first read, so a guest that never reads
     /// leaves the terminal alone.
     pub const STDIN: Self = Self(0);
-    /// Standard output.
     pub const STDOUT: Self = Self(1);
-    /// Standard error.
     pub const STDERR: Self = Self(2);
     /// The write-back of the guest's folders. Each output is an encoded [`Piece`](crate::Piece),
     /// and each input a [`WriterReply`](crate::WriterReply).
@@ -47,7 +45,6 @@ impl StreamId {
 pub enum Inbound {
     /// A client has connected to the listener with this index.
     Connected(StreamId, u32),
-    /// The client sent these bytes.
     Data(StreamId, Bytes),
     /// The client will send no more.
     End(StreamId),
@@ -77,7 +74,6 @@ pub enum Inbound {
 /// An output of the guest.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Outbound {
-    /// The guest wrote these bytes.
     Data(StreamId, Bytes),
     /// The guest will write no more to the stream.
     End(StreamId),
@@ -143,10 +139,8 @@ impl Outbound {
     }
 }
 
-/// The result of a guest's run.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Outcome {
-    /// The way the guest ended.
     pub ending: Ending,
     /// Number of calls that the guest made.
     pub calls: u64,
@@ -154,10 +148,8 @@ pub struct Outcome {
     pub hash: u64,
 }
 
-/// The way a guest ends.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Ending {
-    /// The guest exited with this code.
     Exited(u32),
     /// The guest trapped, with the WebAssembly engine's description.
     Trapped(String),

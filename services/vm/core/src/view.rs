@@ -8,14 +8,12 @@ use synod_engine::NodeId;
 
 use crate::{Health, LogStop, Position};
 
-/// The status of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Status {
     /// The node's role.
     pub standing: Standing,
     /// The position in the log up to which the guest program has executed.
     pub position: Position,
-    /// Whether the guest has ended.
     pub has_ended: bool,
     /// Whether the node waits for the arbiter.
     pub is_claiming: bool,
@@ -43,7 +41,6 @@ pub enum Standing {
         epoch: u64,
         /// The replica that receives the log.
         follower: Option<NodeId>,
-        /// Metrics of the logging channel.
         metrics: Metrics,
     },
     /// A replica that has stopped permanently.

@@ -106,7 +106,6 @@ pub struct World {
     position: Position,
     outputs: Vec<Outbound>,
     write_back: WriteBack,
-    /// The guest's outcome, once it has ended.
     outcome: Option<Outcome>,
     /// The unsent part of the final changes, in the replay of a log of [format 1](format1).
     #[serde(skip)]
@@ -294,7 +293,6 @@ impl World {
         Ok(())
     }
 
-    /// Whether there are outputs to [take](Self::take_outputs).
     pub fn has_outputs(&self) -> bool {
         self.write_back.must_sync_log || !self.outputs.is_empty()
     }
@@ -305,7 +303,6 @@ impl World {
         mem::take(&mut self.write_back.must_sync_log)
     }
 
-    /// Takes the outputs produced since the last call.
     pub fn take_outputs(&mut self) -> impl Iterator<Item = Outbound> {
         self.outputs.drain(..)
     }

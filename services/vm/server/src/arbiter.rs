@@ -36,7 +36,6 @@ pub enum Arbiter {
 }
 
 impl Arbiter {
-    /// The directory or the addresses, for messages.
     pub(crate) fn location(&self) -> String {
         match self {
             Self::Directory(dir) => dir.display().to_string(),
@@ -75,7 +74,6 @@ impl Fault {
 
 type Result<T> = std::result::Result<T, Fault>;
 
-/// The contents of a marker.
 #[derive(Clone, Copy)]
 struct Marker {
     /// A random number for each time that the guest is marked. Earlier releases wrote 0.

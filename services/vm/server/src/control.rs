@@ -103,12 +103,10 @@ impl Report {
         self.remarks.iter().any(|(_, remark)| remark == NO_ROOM)
     }
 
-    /// Whether the member that reports is the relay.
     pub fn is_from_relay(&self) -> bool {
         self.relay.is_some_and(|relay| relay.id == self.member)
     }
 
-    /// The primary's epoch.
     pub fn epoch(&self) -> Option<u64> {
         let Standing::Primary { epoch, .. } = self.primary()?.status.standing else { return None };
         Some(epoch)

@@ -5,10 +5,8 @@ use std::path::Path;
 
 use synod_vm_core::Divergence;
 
-/// An error in running or controlling a virtual machine.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// This build has no WebAssembly engine.
     #[error("this program was built without the WebAssembly engine")]
     NoEngine,
     /// The request is invalid. Nothing was changed.
@@ -29,12 +27,10 @@ pub enum Error {
     /// A replica, or the whole machine, cannot continue.
     #[error("{0}")]
     Halted(String),
-    /// A replay diverged from its log.
     #[error(transparent)]
     Diverged(#[from] Divergence),
 }
 
-/// A result with this crate's error.
 pub type Result<T> = std::result::Result<T, Error>;
 
 /// For `map_err`: `cannot("read", path)`.

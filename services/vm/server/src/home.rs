@@ -45,9 +45,7 @@ const UNSAVED: &str = "unsaved";
 /// The directory of a virtual machine that runs or ran on this host.
 #[derive(Clone, Debug)]
 pub struct Home {
-    /// The machine's name.
     pub name: String,
-    /// The directory with the machine's files.
     pub dir: PathBuf,
 }
 
@@ -205,7 +203,6 @@ impl Home {
         self.dir.join("output")
     }
 
-    /// The guest's outcome, if it has ended.
     pub fn outcome(&self) -> Option<Outcome> {
         synod_codec::decode(&fs::read(self.dir.join("outcome")).ok()?).ok()
     }

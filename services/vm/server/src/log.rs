@@ -144,7 +144,6 @@ impl Log {
         self.size_bytes - self.header_bytes
     }
 
-    /// The reason why the log has stopped, if it has.
     pub(crate) fn stop_reason(&self) -> Option<LogStop> {
         self.stop
     }

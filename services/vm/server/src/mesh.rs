@@ -40,7 +40,6 @@ const SILENT_TIMEOUTS: u32 = 4;
 /// Rounds without a link after which a member is forgotten, provided that there is a primary.
 const FORGET_ROUNDS: u32 = 600;
 
-/// An event for [`Mesh::handle`].
 pub(crate) enum MeshEvent {
     Called(Hello, Box<Connection>),
     Dialed(SocketAddr, Dialed),

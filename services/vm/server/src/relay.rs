@@ -97,7 +97,6 @@ impl Relay {
         self.mesh.own.listeners.as_deref().unwrap_or_default()
     }
 
-    /// The ticket that a replica needs to join.
     pub fn ticket(&self) -> &Ticket {
         &self.ticket
     }

@@ -15,7 +15,6 @@ use crate::home::create_private_dir;
 use crate::log::{Header, Reader};
 use crate::{Error, Image, Result, folders};
 
-/// The options of a replay.
 pub struct Options {
     /// Stop after this many calls have returned.
     pub until: Option<u64>,
@@ -38,11 +37,8 @@ pub struct Moment {
     pub position: Position,
     /// The guest's clock readings.
     pub time: Time,
-    /// The size of the guest's memory, in bytes.
     pub memory_bytes: usize,
-    /// The hash of the guest's memory.
     pub memory_hash: u64,
-    /// The guest's outcome, if it has ended.
     pub outcome: Option<Outcome>,
     /// Whether the replay reached the point at which the log stopped, although the guest ran on.
     pub is_log_stopped: bool,

@@ -48,7 +48,6 @@ const BACKUP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// searches again.
 const ISOLATED_ROUNDS: u32 = 100;
 
-/// The way a replica's machine ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum End {
     /// The guest has succeeded or was killed, and its folders are written. The stored log is no

@@ -36,7 +36,6 @@ const ANY_RESTART: NodeId = NodeId(u64::MAX);
 /// than this one, and the new log must outrank them.
 const EPOCH_MARGIN: u64 = 100;
 
-/// The options of a restart.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Options {

@@ -90,7 +90,6 @@ pub(crate) struct Run {
 pub(crate) struct Welcome {
     /// The id of the member that holds this value.
     pub(crate) id: NodeId,
-    /// The machine's name.
     pub(crate) name: String,
     /// A random id of the guest. A restart keeps it.
     pub(crate) machine: u64,

@@ -37,7 +37,6 @@ pub enum Side {
 
 /// A relay and six replicas in the simulator.
 pub struct Cluster {
-    /// The simulator.
     pub sim: Nodes,
     /// The guests, the arbiter and the clients' observations.
     pub environment: Rc<RefCell<Environment>>,

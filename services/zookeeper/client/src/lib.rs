@@ -27,7 +27,6 @@ pub use synod_zookeeper_core::{Acl, Create, Error, Event, EventKind, Request, Re
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_STATUS_BYTES: usize = 1 << 20;
 
-/// The settings of a client.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The requested session timeout.
@@ -51,14 +50,12 @@ impl Default for Options {
     }
 }
 
-/// The answer to a request.
 #[derive(Clone, Debug)]
 pub struct Answer {
     /// The server's last transaction.
     pub zxid: i64,
     /// The events that have arrived before the answer, and that nobody has taken.
     pub events: Vec<Event>,
-    /// The result.
     pub result: Result<Response, Error>,
 }
 
@@ -109,7 +106,6 @@ impl Client {
     ///
     /// # Panics
     /// If there is no server.
-    #[must_use]
     pub fn new(servers: Vec<String>, options: Options) -> Self {
         assert!(!servers.is_empty(), "a client needs a server");
         let Options { session_timeout, connect_timeout, logins, connector } = options;
@@ -141,7 +137,6 @@ impl Client {
     }
 
     /// The session's id, or 0 before the first connection.
-    #[must_use]
     pub fn session(&self) -> i64 {
         lock(&self.shared.session).protocol.handshake().session
     }

@@ -8,7 +8,6 @@ use core::net::IpAddr;
 use crate::Error;
 use crate::jute::{Reader, Writer};
 
-/// Maximum number of entries in one list.
 const MAX_ENTRIES: usize = 4_096;
 
 /// A caller, or a group of callers.
@@ -69,7 +68,6 @@ impl Identity {
     }
 }
 
-#[allow(missing_docs, reason = "the permissions have ZooKeeper's names")]
 impl Acl {
     pub const READ: i32 = 1;
     pub const WRITE: i32 = 2;
@@ -94,7 +92,6 @@ impl Acl {
         input.list(|input| Ok(Self { permissions: input.int()?, identity: Identity::read(input)? }))
     }
 
-    /// Encodes a list.
     pub fn write_list(list: &[Self], out: &mut Vec<u8>) {
         out.list(list, |out, entry| entry.identity.write(out.int(entry.permissions)));
     }

@@ -40,7 +40,6 @@ struct Pending<T> {
     tag: T,
 }
 
-/// A frame from the server.
 #[derive(Debug)]
 pub enum Received<T> {
     /// The answer to a request, with the server's zxid.
@@ -53,7 +52,6 @@ pub enum Received<T> {
 
 impl<T> Client<T> {
     /// Creates a client that asks for a new session. `logins` are schemes with their secrets.
-    #[must_use]
     pub fn new(timeout_ms: i32, logins: Vec<(String, Vec<u8>)>) -> Self {
         let handshake = Handshake { timeout_ms, read_only: Some(false), ..Handshake::default() };
         let (pending, watches) = Default::default();
@@ -61,7 +59,6 @@ impl<T> Client<T> {
     }
 
     /// The handshake for the next connection. It has the session's id and timeout.
-    #[must_use]
     pub fn handshake(&self) -> &Handshake {
         &self.handshake
     }

@@ -65,13 +65,11 @@ pub(crate) struct Batch<'a> {
 
 impl Command<'_> {
     /// The command as the log holds it.
-    #[must_use]
     pub fn encode(self) -> Bytes {
         Entry::Operator(self).encode()
     }
 
     /// Whether any encoded command of the log is accepted on a low disk, because it stores no data.
-    #[must_use]
     pub fn uses_disk_reserve(command: &[u8]) -> bool {
         match Entry::decode(command) {
             Ok(Entry::Batch(batch)) => !batch.frames.into_iter().any(stores_data),

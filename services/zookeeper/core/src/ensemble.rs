@@ -8,7 +8,6 @@ use synod_engine::{NodeId, SmallMap, SmallSet};
 
 use crate::{CONFIG, Error, Node, Tree};
 
-/// Maximum number of servers.
 const MAX_SERVERS: usize = 255;
 
 /// A server: `HOST:QUORUM_PORT:ELECTION_PORT[:ROLE][;[CLIENT_HOST:]CLIENT_PORT]`.
@@ -26,7 +25,6 @@ pub struct Member {
     pub client: Option<String>,
 }
 
-/// All servers.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Ensemble {
     /// The servers by their ids.
@@ -49,7 +47,6 @@ pub enum Listing {
 
 impl Listing {
     /// The data of the node for clients, unless it is the stored data.
-    #[must_use]
     pub fn text(self, tree: &Tree) -> Option<String> {
         let mut ensemble = Ensemble::of(tree);
         match self {
@@ -64,7 +61,6 @@ impl Listing {
 }
 
 /// The id of the node that runs a server. ZooKeeper allows the id 0, and synod does not.
-#[must_use]
 pub fn node_id(server: u64) -> NodeId {
     NodeId(if server == 0 { 256 } else { server })
 }
@@ -83,7 +79,6 @@ fn is_host(host: &str) -> bool {
 
 impl Member {
     /// Parses the value of a line `server.ID=`.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (server, client) = text.split_once(';').map_or((text, None), |(a, b)| (a, Some(b)));
         let (server, is_observer) = match server.trim().rsplit_once(':')? {
@@ -107,13 +102,11 @@ impl Member {
     }
 
     /// The address of the election port, which serves synod's own protocols.
-    #[must_use]
     pub fn election_address(&self) -> String {
         format!("{}:{}", self.host, self.election_port)
     }
 
     /// The address at which a client on another host reaches the server, if it is listed.
-    #[must_use]
     pub fn reachable_client(&self) -> Option<String> {
         let (host, port) = self.client.as_ref()?.rsplit_once(':')?;
         Some(format!(
@@ -133,14 +126,12 @@ impl fmt::Display for Member {
 
 impl Ensemble {
     /// The list in the tree. It is empty until a server has published one.
-    #[must_use]
     pub fn of(tree: &Tree) -> Self {
         let text = tree.get(CONFIG).map(Node::bytes).and_then(|bytes| str::from_utf8(bytes).ok());
         text.and_then(Self::parse).unwrap_or_default()
     }
 
     /// Parses lines `server.ID=…` and `version=…`, separated by commas or line ends.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let mut ensemble = Self::default();
         for line in text.split([',', '\n']).map(str::trim).filter(|line| !line.is_empty()) {
@@ -163,7 +154,6 @@ impl Ensemble {
     }
 
     /// Whether two servers have the same port on the same host.
-    #[must_use]
     pub fn has_shared_port(&self) -> bool {
         let mut seen = SmallSet::new();
         !self.members.values().all(|member| {

@@ -8,7 +8,6 @@ use crate::jute::{Reader, Writer};
 /// The secret with which a client resumes its session.
 pub type Password = [u8; 16];
 
-/// A client's request for a session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Handshake {
     /// The highest zxid in any answer that the client has received.
@@ -29,7 +28,6 @@ pub struct Welcome {
     /// The granted session timeout.
     pub timeout_ms: i32,
     pub session: i64,
-    /// The session's password.
     pub password: Password,
     /// Whether the server is read-only. Present only if the handshake had the field.
     pub read_only: Option<bool>,

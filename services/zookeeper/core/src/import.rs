@@ -13,7 +13,6 @@ use crate::{CONFIG, Error, State, Tree};
 /// The size of a piece. A node that is larger than a command spans several.
 const PIECE_BYTES: usize = 256 << 10;
 
-/// A step of an import.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Import<'a> {
     /// A server reports the files that ZooKeeper has left in its directory.
@@ -31,7 +30,6 @@ pub enum Import<'a> {
         upload: u64,
         /// The piece's position.
         number: u64,
-        /// The contents.
         bytes: &'a [u8],
     },
     /// Replaces the state by the pieces.

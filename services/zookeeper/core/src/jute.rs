@@ -8,7 +8,6 @@ use crate::Error;
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'a>(pub &'a [u8]);
 
-#[allow(missing_docs, reason = "the methods are named after Jute's types")]
 impl<'a> Reader<'a> {
     pub fn take(&mut self, count: usize) -> Result<&'a [u8], Error> {
         self.0.split_off(..count).ok_or(Error::Marshalling)
@@ -62,7 +61,6 @@ impl<'a> Reader<'a> {
 }
 
 /// Appends values to a buffer.
-#[allow(missing_docs, reason = "the methods are named after Jute's types")]
 pub trait Writer: Sized {
     /// Appends bytes without a length.
     fn raw(&mut self, bytes: &[u8]) -> &mut Self;

@@ -92,14 +92,12 @@ pub enum Answer {
     Down,
     /// There is no usable answer. The server may be running.
     Silent,
-    /// The server runs.
     Runs(Standing),
 }
 
 /// All that a server knows after one round of questions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct View {
-    /// The server's id.
     pub id: u64,
     /// The server itself.
     pub own: Standing,
@@ -111,7 +109,6 @@ pub struct View {
     pub others: SmallMap<u64, Answer>,
 }
 
-/// A server's next step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Step {
     /// The server keeps its current state.
@@ -175,7 +172,6 @@ impl Seats {
 
 impl View {
     /// Decides the next step. The view has been the same for `steady_ms`.
-    #[must_use]
     pub fn decide(&self, steady_ms: u64, rules: impl Rules) -> Step {
         if self.own.cluster.is_none() {
             return self.while_waiting(steady_ms, rules);
@@ -339,7 +335,6 @@ impl View {
 /// A server's role in a file or in a log.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Role {
-    /// The server votes.
     Voter,
     /// The server only receives the log.
     Observer,
@@ -363,13 +358,11 @@ pub enum Change {
     Promote,
     /// Take its vote away.
     Demote,
-    /// Remove it.
     Remove,
 }
 
 /// The leader's next change for a server with these roles in its list and in its log. `disk` is `None`
 /// unless the server runs.
-#[must_use]
 pub fn next_change(
     listed: Option<Role>,
     member: Option<Role>,
@@ -388,7 +381,6 @@ pub fn next_change(
 
 /// Whether a server may begin to serve, given its committed role in each log. Operators stop the next
 /// server as soon as this one reports a role.
-#[must_use]
 pub fn may_serve(listed: Option<Role>, logs: &[Option<Role>], rules: impl Rules) -> bool {
     let must_vote = listed == Some(Role::Voter) && rules.role_needs_vote();
     logs.iter().all(|role| role.is_some_and(|role| role == Role::Voter || !must_vote))

@@ -10,7 +10,6 @@ macro_rules! operations {
     ($($name:ident = $code:literal,)+) => {
         /// An operation code, with its name in ZooKeeper.
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-        #[allow(missing_docs, reason = "the names are ZooKeeper's")]
         pub enum Op { $($name = $code,)+ }
 
         impl Op {
@@ -61,7 +60,6 @@ impl Op {
 
 /// A request. A version of -1 matches every version.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[allow(missing_docs, reason = "the names are ZooKeeper's")]
 pub enum Request<'a> {
     Create(Create<'a>),
     Delete { path: &'a str, version: i32 },
@@ -92,14 +90,12 @@ pub enum Request<'a> {
 /// The paths of a client's data, exists, child, persistent and recursive watches, in that order.
 pub type WatchLists<'a> = [Vec<&'a str>; 5];
 
-/// A request to create a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Create<'a> {
     /// The path, or its beginning if the node is sequential.
     pub path: &'a str,
     /// The node's data.
     pub data: Option<&'a [u8]>,
-    /// The node's access control list.
     pub acl: Vec<Acl>,
     /// The mode, such as [`Create::EPHEMERAL`]. A client may send any number.
     pub flags: i32,
@@ -110,7 +106,6 @@ pub struct Create<'a> {
 }
 
 /// The modes, with the names and numbers of ZooKeeper's `CreateMode`. They are no bit flags.
-#[allow(missing_docs, reason = "the names are ZooKeeper's")]
 impl Create<'_> {
     pub const PERSISTENT: i32 = 0;
     pub const EPHEMERAL: i32 = 1;
@@ -121,7 +116,6 @@ impl Create<'_> {
     pub const PERSISTENT_SEQUENTIAL_WITH_TTL: i32 = 6;
 
     /// Whether a number is appended to the path.
-    #[must_use]
     pub fn is_sequential(&self) -> bool {
         matches!(
             self.flags,
@@ -134,7 +128,6 @@ impl Create<'_> {
 
 impl<'a> Request<'a> {
     /// Creates a node that everybody may use.
-    #[must_use]
     pub fn create(path: &'a str, data: &'a [u8], flags: i32) -> Self {
         let acl = Acl::for_anyone(Acl::ALL);
         Self::Create(Create { path, data: Some(data), acl, flags, ttl_ms: None, with_stat: true })
@@ -224,8 +217,6 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// The operation code.
-    #[must_use]
     pub fn op(&self) -> Op {
         match self {
             Self::Create(Create { ttl_ms: Some(_), .. }) => Op::CreateTtl,

@@ -12,7 +12,6 @@ const SYNC_CONNECTED: i32 = 3;
 
 /// The metadata of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[allow(missing_docs, reason = "the names are ZooKeeper's")]
 pub struct Stat {
     pub czxid: i64,
     pub mzxid: i64,
@@ -29,7 +28,6 @@ pub struct Stat {
 
 /// The change that a watch announces.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[allow(missing_docs, reason = "the names are ZooKeeper's")]
 pub enum EventKind {
     Created = 1,
     Deleted = 2,
@@ -40,9 +38,7 @@ pub enum EventKind {
 /// A notification from a watch.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Event {
-    /// The node that has changed.
     pub path: String,
-    /// The change.
     pub kind: EventKind,
 }
 
@@ -53,13 +49,10 @@ pub enum Response {
     Empty,
     /// The path of a new node, or of a `sync`.
     Path(String, Option<Stat>),
-    /// The metadata of a node.
     Stat(Stat),
-    /// The data of a node.
     Data(Option<Vec<u8>>, Stat),
     /// The names of children, or the paths of ephemeral nodes.
     Names(Vec<String>, Option<Stat>),
-    /// The access control list of a node.
     Acl(Vec<Acl>, Stat),
     /// The number of descendants.
     Count(i32),
@@ -150,8 +143,6 @@ impl Response {
         }
     }
 
-    /// The metadata in the answer, if it has any.
-    #[must_use]
     pub fn stat(&self) -> Option<Stat> {
         match self {
             Self::Path(_, stat) | Self::Names(_, stat) => *stat,

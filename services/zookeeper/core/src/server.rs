@@ -27,11 +27,9 @@ use queue::Connection;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ConnectionId(pub(crate) u64);
 
-/// The settings of one server.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Config {
-    /// The cluster's id.
     pub cluster: u64,
     /// A random number, after which the ids of connections start.
     pub first_connection: u64,
@@ -64,7 +62,6 @@ impl Default for Config {
     }
 }
 
-/// The readings of a node's clocks.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Time {
     /// The monotonic clock, for timeouts.
@@ -97,15 +94,12 @@ pub struct Effects {
 /// A command for the log. Unless it is committed, [report that](Server::failed).
 #[derive(Debug)]
 pub struct Proposal {
-    /// The command.
     pub command: Bytes,
-    /// Identifies the proposal in a report.
     pub ticket: Ticket,
     /// An upper estimate of the memory that the command adds to the state.
     pub growth_bytes: usize,
 }
 
-/// Identifies a [`Proposal`].
 #[derive(Clone, Copy, Debug)]
 pub struct Ticket(Purpose);
 
@@ -120,7 +114,6 @@ enum Purpose {
     Sweep,
 }
 
-/// The reason why a proposal was not committed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Failure {
     /// The proposal may still be committed.
@@ -165,9 +158,7 @@ pub struct Progress {
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Counters {
-    /// Requests received.
     pub received: u64,
-    /// Requests answered.
     pub answered: u64,
     /// The sum of the times from a request to its answer.
     pub total_latency_ms: u64,
@@ -179,21 +170,17 @@ pub struct Counters {
     pub refused_handshakes: u64,
 }
 
-/// The facts about a connection that monitoring shows.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct ConnectionInfo {
     /// The session, or 0 during the handshake.
     pub session: i64,
-    /// The session's timeout.
     pub timeout_ms: i32,
     /// Requests that are not answered yet.
     pub queued: usize,
-    /// Requests received.
     pub received: u64,
 }
 
-/// A node's server.
 #[derive(Debug)]
 pub struct Server {
     state: State,
@@ -204,7 +191,6 @@ pub struct Server {
     connections: BTreeMap<ConnectionId, Connection>,
     watches: Watches,
     effects: Effects,
-    /// The statistics.
     pub counters: Counters,
     /// The servers that this one cannot reach, for `reconfig`. The driver keeps it up to date.
     pub unreachable: Vec<u64>,
@@ -325,7 +311,6 @@ impl Server {
         Vec::from_iter(self.connections.keys().copied()).into_iter().for_each(|id| self.close(id));
     }
 
-    /// Describes a connection.
     pub fn describe(&self, id: ConnectionId) -> Option<ConnectionInfo> {
         self.connections.get(&id).map(Connection::describe)
     }

@@ -13,7 +13,6 @@ const MAX_SESSIONS: usize = 1_000_000;
 /// Memory of a session, with its timer on the leader.
 const SESSION_BYTES: usize = 256;
 
-/// A client's session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Session {
     /// The time without a renewal after which the session expires.
@@ -30,7 +29,6 @@ pub struct Session {
 
 impl Session {
     /// A session that has no connection yet.
-    #[must_use]
     pub fn new(timeout_ms: i32, password: Password) -> Self {
         let connection = ConnectionId(0);
         Self { timeout_ms, password: Some(password), connection, sequence: 0, renewed: 0 }
@@ -42,7 +40,6 @@ impl Session {
 pub struct State {
     /// The nodes.
     pub tree: Tree,
-    /// The sessions by their ids.
     pub sessions: OrdMap<i64, Session>,
     /// The number of the last transaction.
     pub zxid: i64,
@@ -69,7 +66,6 @@ impl Default for State {
     }
 }
 
-/// The outcome of a handshake.
 pub(crate) enum Admission {
     /// The session's id, and the connection that had it before.
     Granted(i64, Option<ConnectionId>),
@@ -85,13 +81,11 @@ pub(crate) fn next_epoch(zxid: i64) -> i64 {
 
 impl State {
     /// The source of the first data.
-    #[must_use]
     pub fn origin(&self) -> &Origin {
         &self.origin
     }
 
     /// An estimate of the state's memory.
-    #[must_use]
     pub fn memory_bytes(&self) -> usize {
         self.tree.memory_bytes() + self.sessions.len() * SESSION_BYTES + self.upload.bytes
     }

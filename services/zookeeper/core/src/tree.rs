@@ -32,7 +32,6 @@ impl Owner {
     const TTLS: RangeInclusive<Self> = Self(TTL_MARK)..=Self(TTL_MARK | MAX_TTL_MS);
 
     /// A node that is removed once it has no children, and is unchanged for this time.
-    #[must_use]
     pub fn ttl(ttl_ms: i64) -> Self {
         Self(TTL_MARK | ttl_ms)
     }
@@ -42,7 +41,6 @@ impl Owner {
     }
 
     /// The session of an ephemeral node.
-    #[must_use]
     pub fn session(self) -> Option<i64> {
         (self != Self::NONE && self != Self::CONTAINER && self.ttl_ms().is_none()).then_some(self.0)
     }
@@ -50,7 +48,6 @@ impl Owner {
 
 /// A node. The zxids, times and versions are those of [`Stat`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[allow(missing_docs, reason = "the names are ZooKeeper's")]
 pub struct Node {
     pub data: Option<Box<[u8]>>,
     pub czxid: i64,
@@ -69,7 +66,6 @@ pub struct Node {
 
 impl Node {
     /// A node that the write `zxid` creates.
-    #[must_use]
     pub fn new(data: Option<&[u8]>, owner: Owner, zxid: i64, time_ms: i64) -> Self {
         Self {
             data: data.map(Box::from),
@@ -110,26 +106,20 @@ impl Node {
         out.long(self.owner.0).long(self.pzxid);
     }
 
-    /// The node's access control list.
-    #[must_use]
     pub fn acl(&self) -> &Arc<[Acl]> {
         &self.acl
     }
 
-    /// The node's owner.
-    #[must_use]
     pub fn owner(&self) -> Owner {
         self.owner
     }
 
     /// The node's data, with null as empty.
-    #[must_use]
     pub fn bytes(&self) -> &[u8] {
         self.data.as_deref().unwrap_or_default()
     }
 
     /// The metadata that clients see.
-    #[must_use]
     pub fn stat(&self) -> Stat {
         Stat {
             czxid: self.czxid,
@@ -190,7 +180,6 @@ fn acl_bytes(acl: &[Acl]) -> usize {
 
 impl Tree {
     /// A tree without even a root.
-    #[must_use]
     pub fn empty() -> Self {
         let (nodes, owned, acls, quotas) = Default::default();
         Self { nodes, owned, acls, quotas, ephemerals: 0, data_bytes: 0, overhead_bytes: 0 }
@@ -205,8 +194,6 @@ impl Tree {
         self.insert(path::CONFIG, Node { aversion: -1, ..node }, &Acl::for_anyone(Acl::READ));
     }
 
-    /// The node at `path`.
-    #[must_use]
     pub fn get(&self, path: &str) -> Option<&Node> {
         self.nodes.get(&*key(path)?).map(Arc::as_ref)
     }
@@ -359,7 +346,6 @@ impl Tree {
         later.map_while(move |(owner, path)| owners.contains(owner).then_some(path))
     }
 
-    /// The ephemeral nodes of a session.
     pub fn ephemerals_of(&self, session: i64) -> impl Iterator<Item = &Arc<str>> {
         self.owned_by(Owner(session)..=Owner(session))
     }
@@ -377,19 +363,15 @@ impl Tree {
     }
 
     /// The number of nodes, with the root and those of the system.
-    #[must_use]
     pub fn node_count(&self) -> usize {
         self.nodes.len()
     }
 
-    /// The number of ephemeral nodes.
-    #[must_use]
     pub fn ephemeral_count(&self) -> usize {
         self.ephemerals
     }
 
     /// The size of all paths and data.
-    #[must_use]
     pub fn data_bytes(&self) -> usize {
         self.data_bytes
     }

@@ -54,7 +54,6 @@ pub struct Directory {
 
 impl Directory {
     /// Lists the files in `dataDir` and `dataLogDir`, or in their folders `version-2`.
-    /// Fails if a directory exists and cannot be read.
     pub fn list(data_dir: &Path, log_dir: Option<&Path>) -> Result<Self, Error> {
         let (snapshot_folder, log_folder) = (folder(data_dir), folder(log_dir.unwrap_or(data_dir)));
         let mut misplaced = Vec::new();
@@ -78,7 +77,6 @@ impl Directory {
         self.logs.is_empty() && self.files().all(|(zxid, _)| *zxid == 0)
     }
 
-    /// Whether there is a snapshot.
     pub fn has_snapshot(&self) -> bool {
         !self.snapshots.is_empty()
     }
@@ -119,7 +117,6 @@ impl Directory {
         }
     }
 
-    /// Whether there is a transaction log.
     pub fn has_log(&self) -> bool {
         !self.logs.is_empty()
     }

@@ -47,7 +47,6 @@ type Secret = [u8; 32];
 /// The contents of the key store and the trust store, and the users with their passwords.
 type Inputs = (Option<(Contents, Option<Contents>)>, Vec<(String, String)>);
 
-/// The decoded credentials of this server.
 struct Credentials {
     pem: Pem,
     /// The first certificate of the chain, in DER.
@@ -70,7 +69,6 @@ struct Links {
 
 /// Checks the certificates and logins of a server that has not started, and writes nothing. Returns
 /// the table `[tls]` for commands on its machine.
-/// The error is a message for the operator.
 pub fn check_links(
     settings: &[Setting],
     unwritten: &Passwords,

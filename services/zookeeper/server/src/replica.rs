@@ -152,7 +152,6 @@ impl Shared {
     }
 }
 
-/// The receiver of an outcome.
 pub(crate) enum Waiter {
     /// The server answers its clients while it applies a command, so it needs only the failures.
     Server {

@@ -18,7 +18,6 @@ pub(crate) const MAX_TIMEOUT: Duration = Duration::from_secs(4);
 /// Maximum number of unanswered calls of one client.
 const WINDOW: usize = 8;
 
-/// The stage of a run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
     Faults,

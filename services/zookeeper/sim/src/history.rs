@@ -20,7 +20,6 @@ pub enum Call {
     Set {
         /// The node's name.
         key: u64,
-        /// The value.
         value: u64,
     },
     /// Reads the node with this name, and watches it.
@@ -31,11 +30,9 @@ pub enum Call {
     Claim,
     /// Lists these children.
     Owners,
-    /// Ends the session.
     Close,
 }
 
-/// The answer to a [`Call`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Answer {
     /// The session of the call.
@@ -44,11 +41,9 @@ pub struct Answer {
     pub zxid: i64,
     /// The keys whose events have arrived since the session's previous answer.
     pub events: Vec<u64>,
-    /// The result.
     pub reply: Reply,
 }
 
-/// The result of a [`Call`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reply {

@@ -56,7 +56,6 @@ impl Socket {
     }
 }
 
-/// The news of a session.
 pub(crate) enum News<T> {
     Answer {
         tag: T,

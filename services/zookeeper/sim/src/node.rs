@@ -34,7 +34,6 @@ pub(crate) struct Witness {
     expired: BTreeSet<i64>,
 }
 
-/// The reason for a request to the log.
 enum Purpose {
     Proposal(Ticket),
     Confirmation { started_ms: u64 },

@@ -23,7 +23,6 @@ pub(super) struct Event<'a> {
     pub(super) client: u64,
     pub(super) kind: Kind,
     pub(super) function: String,
-    /// The `:key` field, if present.
     pub(super) key: Option<Form<'a>>,
     pub(super) value: Form<'a>,
     index: Option<u64>,

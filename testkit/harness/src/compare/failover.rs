@@ -13,7 +13,6 @@ use super::table::{Table, quantile};
 
 /// Interval between write attempts.
 const TRY_EVERY: Duration = Duration::from_millis(1);
-/// Time limit for a failover.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The result of one leader crash.

@@ -22,7 +22,6 @@ pub(super) struct Probe {
 /// A request that took effect.
 #[derive(Clone, Copy)]
 pub(super) struct Done {
-    /// The completion time.
     pub(super) at: Duration,
     /// The index of the entry, or the read index.
     pub(super) index: Index,

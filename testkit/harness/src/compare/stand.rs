@@ -31,7 +31,6 @@ pub(super) trait Measured: Wired<Rules = Without, Message: Serialize> {}
 
 impl<L: Wired<Rules = Without, Message: Serialize>> Measured for L {}
 
-/// The settings of a measured cluster.
 #[derive(Clone)]
 pub(super) struct Setting {
     pub(super) members: u64,
@@ -49,7 +48,6 @@ pub(super) struct Setting {
 }
 
 impl Setting {
-    /// The default settings for `members` nodes.
     pub(super) fn of(members: u64) -> Self {
         let options = LogSettings { forward_proposals: Some(true), ..LogSettings::default() };
         let (sync, transport, notice) = (SYNC, Transport::Sessions, DELAY);

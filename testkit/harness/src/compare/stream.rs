@@ -18,7 +18,6 @@ const EVERY: Duration = Duration::from_micros(DELAY.as_micros() as u64 / 4);
 const TURNS: u64 = 200;
 /// Wait after the last burst, long enough for all resulting messages.
 const QUIET: Duration = Duration::from_millis(100);
-/// Duration of the idle measurement.
 const IDLE: Duration = Duration::from_secs(10);
 
 /// Costs of writes that follow each other closely, at three members.

@@ -4,12 +4,10 @@ use std::fmt;
 
 use serde_json::{Map, Value, json};
 
-/// A table of the comparison.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table {
     pub title: &'static str,
     pub columns: Vec<String>,
-    /// The cells of each row.
     pub rows: Vec<Vec<String>>,
 }
 

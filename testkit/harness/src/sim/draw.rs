@@ -20,10 +20,8 @@ const BULKY_SEED: u64 = 120;
 /// The longest command, and all that may be uncommitted at a time, in bytes.
 const MAX_COMMAND_BYTES: usize = 2 << 20;
 
-/// The settings of the simulated clients.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientSettings {
-    /// Number of client sessions.
     pub sessions: u32,
     /// Lanes of each session.
     pub lanes: u32,

@@ -10,16 +10,13 @@ use synod_sim::{Chance, Kind, Plan, Report, Swarm, Verdict};
 
 use super::{Budget, Injected, Runs, Shrunk, Subject, shrink_while};
 
-/// An injected bug.
 #[derive(Clone, Copy, Debug)]
 pub struct InjectedBug {
-    /// The subject that contains the bug.
     pub of: Subject,
     /// The disabled rule.
     pub injected: Injected,
 }
 
-/// An injected bug that was found.
 #[derive(Clone, Debug)]
 pub struct Found {
     /// The first run that broke something.

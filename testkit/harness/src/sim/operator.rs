@@ -26,7 +26,6 @@ pub const OPERATOR: ClientId = ClientId(u32::MAX - 1);
 /// message and any pause takes.
 const FORGOTTEN: Duration = Duration::from_secs(20);
 
-/// The operator's state.
 #[derive(Debug)]
 pub struct Operator {
     /// The longest pause between two steps.
@@ -63,7 +62,6 @@ enum Job {
     Transfer,
 }
 
-/// The operator's next action.
 enum Step {
     Change(Vec<Change>),
     Transfer(Option<NodeId>),

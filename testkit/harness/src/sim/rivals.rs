@@ -21,12 +21,10 @@ pub const RIVALS: u32 = 1 << 29;
 /// Maximum pause between requests to a leader.
 const HASTE: Duration = Duration::from_millis(15);
 
-/// The state of all rivals.
 #[derive(Debug)]
 pub struct Rivals {
     /// The longest pause between two questions to a node that does not lead.
     pause: Duration,
-    /// Each of them.
     beside: Vec<Beside>,
     is_closing: bool,
 }

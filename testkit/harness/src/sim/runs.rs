@@ -10,7 +10,6 @@ use super::{Injected, Subject};
 /// The settings shared by the runs of a batch.
 #[derive(Clone, Debug)]
 pub struct Runs {
-    /// The simulated subject.
     pub of: Subject,
     /// The faults; `None` takes those that the subject survives in turn.
     pub mix: Option<Mix>,
@@ -18,7 +17,6 @@ pub struct Runs {
     pub transport: Option<Transport>,
     /// Length of each run.
     pub max_events: u64,
-    /// The injected bug, if any.
     pub injected: Injected,
 }
 
@@ -29,7 +27,6 @@ impl Runs {
         Self { of: subject, mix: None, transport: None, max_events, injected: Injected::Nothing }
     }
 
-    /// The plan of one seed.
     pub fn plan(&self, seed: u64) -> Plan {
         let (mixes, transports) = (self.of.mixes(), self.of.transports());
         let turn = (seed % (mixes.len() * transports.len()) as u64) as usize;
@@ -42,7 +39,6 @@ impl Runs {
         Plan { seed, mix, transport, max_events: self.max_events, ..Plan::default() }
     }
 
-    /// The run of one of these plans.
     pub fn make(&self, plan: Plan) -> Run {
         let seed = plan.seed;
         let mut run = self.injected.run(self.of, plan);
@@ -58,12 +54,10 @@ impl Runs {
         Run { trace: Some(narration), ..run }
     }
 
-    /// The run of one seed.
     pub fn run(&self, seed: u64) -> Report {
         self.report(self.plan(seed))
     }
 
-    /// The report of one of these plans.
     pub(super) fn report(&self, plan: Plan) -> Report {
         self.guarded(plan.seed, || self.make(plan).report)
     }

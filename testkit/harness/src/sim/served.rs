@@ -8,7 +8,6 @@ use synod_sim::replicated::{Call, Replica};
 
 /// A replica of any service.
 pub trait Served<L: ReplicatedLog>: App<L, Call = Call<<Self as Served<L>>::Query>> {
-    /// The service's query type.
     type Query;
 
     /// The last entry that it has applied.

@@ -6,7 +6,6 @@ use synod_sim::{Attempt, Decisions, Plan, Run, Verdict};
 
 use super::{Runs, Subject};
 
-/// The limits on shrinking.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
     /// Maximum number of runs.
@@ -15,7 +14,6 @@ pub struct Budget {
     pub time: Duration,
 }
 
-/// A shrunk failure.
 #[derive(Clone, Debug)]
 pub struct Shrunk {
     /// The run that is left, with its decisions.

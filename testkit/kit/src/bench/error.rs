@@ -2,10 +2,8 @@
 
 use synod_client::WriteError;
 
-/// The reason why a measurement failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// No server answers.
     #[error("{0}")]
     Unreachable(String),
     /// A write that the benchmark depends on failed.
@@ -22,5 +20,4 @@ pub enum Error {
     NotDone(String),
 }
 
-/// The result type of this module.
 pub type Result<T> = std::result::Result<T, Error>;

@@ -24,12 +24,10 @@ const LONGEST_NS: u64 = 60_000_000_000;
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
-/// Creates an empty latency histogram.
 pub fn histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, LONGEST_NS, 3).expect("the bounds are sound")
 }
 
-/// The settings of a load.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// Requests in flight, over all connections. With a rate, this is an upper limit.
@@ -44,13 +42,11 @@ pub struct Plan {
     pub warm_up: Duration,
     /// Duration of the measurement.
     pub time: Duration,
-    /// Seed of the draws.
     pub seed: u64,
 }
 
 /// Runs a service's workload until the time is over or `stop` is set. Returns the results and the
 /// measured time.
-/// Fails if a connection cannot be made.
 pub fn drive<W: Measured>(
     plan: &Plan,
     workload: &Arc<W>,
@@ -191,17 +187,14 @@ pub struct Tally {
     pub dropped: u64,
     /// The increase of the epoch during the run. Each step is an unrequested election.
     pub elections: u64,
-    /// The error of the last failed request.
     pub last_error: Option<String>,
 }
 
 impl Tally {
-    /// Creates an empty tally.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The latency histogram of this kind of request.
     pub(crate) fn of(&mut self, kind: &'static str) -> &mut Histogram<u64> {
         self.kinds.entry(kind).or_insert_with(histogram)
     }

@@ -61,7 +61,6 @@ impl Times {
         self.0.get(place.min(self.0.len() - 1)).map_or(0.0, |nanos| *nanos as f64 / 1_000.0)
     }
 
-    /// Number of samples.
     pub fn count(&self) -> usize {
         self.0.len()
     }

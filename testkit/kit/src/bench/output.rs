@@ -60,7 +60,6 @@ pub fn require_results(tally: &Tally) -> Result<Exit> {
     }
 }
 
-/// Maps an error to its message and exit code.
 pub fn failure(error: Error) -> Failure {
     match error {
         Error::Unreachable(what) => Failure::unreachable(what),
@@ -71,7 +70,6 @@ pub fn failure(error: Error) -> Failure {
     }
 }
 
-/// Starts a progress indicator with this message.
 pub fn spinner(what: &'static str) -> ProgressBar {
     let spinner = ProgressBar::new_spinner().with_message(what);
     spinner.enable_steady_tick(Duration::from_millis(200));

@@ -99,7 +99,6 @@ impl Cluster {
         &self.network
     }
 
-    /// The client address of a node.
     pub(crate) fn client(&self, node: u64) -> &str {
         &self.member(node).client
     }
@@ -115,7 +114,6 @@ impl Cluster {
         Options { cluster: Some(ClusterId(self.described.cluster)), ..Options::default() }
     }
 
-    /// The data directory of a node.
     pub fn data(&self, node: u64) -> &Path {
         &self.data[&node]
     }

@@ -9,7 +9,6 @@ use synod_io::process::{Signal, signal};
 /// A process. Its start time distinguishes it from a later process with the same pid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Descendant {
-    /// The process id.
     pub pid: u32,
     start_ticks: u64,
 }
@@ -48,7 +47,6 @@ impl Descendant {
         arguments.split(|byte| *byte == 0).any(|actual| actual == argument.as_bytes())
     }
 
-    /// Whether the process still runs.
     pub fn is_alive(self) -> bool {
         Self::find(self.pid) == Some(self)
     }

@@ -18,11 +18,9 @@ pub enum Error {
     Untold(String),
 }
 
-/// The result type of this module.
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
-    /// The refusal of invalid settings.
     pub fn usage(what: String) -> Self {
         Self::Cluster(synod_cluster::Error::new(synod_cluster::Kind::Usage, what))
     }

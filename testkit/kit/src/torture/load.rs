@@ -25,10 +25,8 @@ use crate::torture::timeline::{End, Timeline};
 /// while the round waits for it.
 const MIN_ATTEMPTS: u64 = 20;
 
-/// Settings of the client load.
 #[derive(Clone, Debug)]
 pub struct LoadConfig {
-    /// Number of clients.
     pub clients: u64,
     /// Target rate of all clients together, in calls per second.
     pub rate: u64,

@@ -25,10 +25,8 @@ mod power;
 mod processes;
 mod syncs;
 
-/// A kind of fault.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-#[allow(missing_docs, reason = "`ALL` describes each kind")]
 pub enum Kind {
     Kill,
     Stop,

@@ -16,7 +16,6 @@ pub struct Nodes(Arc<Mutex<State>>);
 
 #[derive(Debug)]
 struct State {
-    /// The members of the group.
     members: BTreeSet<u64>,
     /// The nodes reserved by a fault.
     reserved: BTreeSet<u64>,
@@ -35,7 +34,6 @@ impl Nodes {
         Self(Arc::new(Mutex::new(State { members, reserved, without_data, max_without_data })))
     }
 
-    /// The members of the group.
     pub fn members(&self) -> Vec<u64> {
         self.lock().members.iter().copied().collect()
     }
@@ -81,7 +79,6 @@ impl Nodes {
 #[derive(Debug)]
 pub struct Reservation {
     nodes: Nodes,
-    /// The reserved node's id.
     pub node: u64,
     without_data: bool,
 }

@@ -49,7 +49,6 @@ impl Program {
     }
 
     /// Runs a command to its end. Returns the JSON value that it printed, or `Null`.
-    /// Errors: the command's error message.
     pub async fn run(&self, arguments: &[&str]) -> Result<Value, String> {
         let output = self.command(arguments).output().await;
         let output = output.map_err(|error| format!("{}: {error}", self.executable.display()))?;

@@ -29,7 +29,6 @@ pub struct Report {
     pub version: u32,
     /// The version of the program.
     pub synod: String,
-    /// The name of the service under test.
     pub service: String,
     /// The replicated log in use. `None` for an external cluster, and for a service without nodes.
     pub engine: Option<EngineName>,
@@ -48,16 +47,13 @@ pub struct Report {
     pub elapsed_ms: u64,
     /// The members of the group after the last round.
     pub members: Vec<u64>,
-    /// The outcome of each round.
     pub rounds: Vec<Outcome>,
     /// Statistics and faults over time.
     pub record: Record,
 }
 
-/// Sums over all rounds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct Totals {
-    /// Number of rounds.
     pub rounds: u64,
     /// Number of completed calls.
     pub done: u64,
@@ -72,7 +68,6 @@ pub struct Totals {
 }
 
 impl Report {
-    /// Creates the empty report of a new run.
     pub(crate) fn new(plan: &Plan) -> Self {
         let starts_nodes = plan.attached.is_empty() && plan.service.runs_on_nodes;
         let founders = if starts_nodes { plan.nodes } else { 0 };
@@ -156,7 +151,6 @@ impl Report {
         Duration::from_millis(self.elapsed_ms)
     }
 
-    /// Sums over all rounds.
     pub fn totals(&self) -> Totals {
         let mut totals = Totals { rounds: self.rounds.len() as u64, ..Totals::default() };
         for second in &self.record.seconds {

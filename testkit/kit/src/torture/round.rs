@@ -19,7 +19,6 @@ use crate::torture::service::Service;
 /// Interval between checks for failures.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The settings of a round.
 pub(super) struct Round<'a> {
     pub(super) number: u64,
     pub(super) config: LoadConfig,
@@ -34,7 +33,6 @@ pub(super) struct Round<'a> {
     pub(super) barrier: Option<&'a Barrier>,
 }
 
-/// The result of a round.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Outcome {
     /// The round number, starting at 1.
@@ -49,7 +47,6 @@ pub struct Outcome {
     pub operations: u64,
     /// Number of checked operations with an unknown outcome.
     pub unknown: u64,
-    /// The verdict of the round.
     #[serde(flatten)]
     pub verdict: Verdict,
 }

@@ -30,7 +30,6 @@ use crate::torture::verdict::Verdict;
 /// Time limit for the cluster to become healthy before the first round.
 pub const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The settings of a torture run.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The directory for the nodes' data and the report.
@@ -78,7 +77,6 @@ pub struct NextRound<'a> {
     /// Number of keys or files that the clients use at a time.
     pub keys: u64,
     pub seed: u64,
-    /// The cluster under torture.
     pub target: &'a Arc<Target>,
     pub(super) program: &'a Program,
     pub(super) round: Round<'a>,
@@ -87,7 +85,6 @@ pub struct NextRound<'a> {
 
 impl NextRound<'_> {
     /// The program in the run's subdirectory `name`, which is emptied or created.
-    /// Fails if the directory cannot be used.
     pub fn new_dir(&self, name: &str) -> Result<Program> {
         Ok(self.program.in_new_dir(name).map_err(cannot_use(&self.program.dir))?)
     }
@@ -149,7 +146,6 @@ impl Torture {
         Ok(torture)
     }
 
-    /// The live timeline of the run.
     pub fn timeline(&self) -> &Timeline {
         &self.target.timeline
     }

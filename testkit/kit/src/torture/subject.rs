@@ -93,7 +93,6 @@ pub struct Flag {
     pub name: &'static str,
     /// The description in `--help`.
     pub help: &'static str,
-    /// The accepted values.
     pub range: RangeInclusive<u64>,
     /// The default faults if the flag is given. `None` keeps those of the service.
     pub default_faults: Option<&'static [Kind]>,

@@ -25,14 +25,12 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const STATUS_TIMEOUT_MS: u64 = 500;
 const METRICS_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A cluster under torture.
 #[derive(Debug)]
 pub struct Target {
     /// The node processes, if this run started them.
     pub cluster: Option<Cluster>,
     /// The servers of an external cluster.
     pub(super) attached: Vec<Server>,
-    /// Client options for the servers.
     pub options: Options,
     /// The members that a fault may reserve.
     pub nodes: Nodes,

@@ -53,14 +53,12 @@ pub struct Tenant {
 /// A node to connect to.
 #[derive(Clone, Debug)]
 pub struct Endpoint {
-    /// The node's configuration.
     pub node: Node,
     /// The timeout of calls, leases and sessions.
     pub timeout: Duration,
 }
 
 impl Endpoint {
-    /// The node's HTTP address.
     pub fn http(&self) -> &str {
         self.node.me().http.as_deref().expect("torture gives each node an HTTP address")
     }
@@ -88,7 +86,6 @@ impl Display for Key {
     }
 }
 
-/// The failure of a call.
 #[derive(Clone, Debug)]
 pub enum Failed {
     /// The service has no room for more data.

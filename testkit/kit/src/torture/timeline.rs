@@ -11,7 +11,6 @@ use tracing::info;
 
 use super::nemesis::Kind;
 
-/// The outcome of an operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum End {
     Done,
@@ -84,7 +83,6 @@ impl Flips {
 pub struct Gap {
     /// Start of the interval, relative to the start of the run.
     pub from_ms: u64,
-    /// Length of the interval, in milliseconds.
     pub ms: u64,
 }
 
@@ -285,7 +283,6 @@ impl Shared {
     }
 }
 
-/// A fault that has not ended.
 #[derive(Debug)]
 pub struct ActiveFault {
     timeline: Timeline,

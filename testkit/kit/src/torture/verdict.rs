@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 use synod_check::{DEFAULT_MAX_STEPS, Operation, check, draw, file};
 use synod_harness::workload::{Calls, CheckedWorkload, History};
 
-/// The verdict of a round, or of a whole run.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "verdict", content = "told", rename_all = "snake_case")]
 pub enum Verdict {
@@ -26,7 +25,6 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// The verdict as one word.
     pub fn word(&self) -> &'static str {
         match self {
             Self::Ok => "ok",
@@ -72,7 +70,6 @@ pub struct Checked {
     pub operations: u64,
     /// Number of checked operations with an unknown outcome.
     pub unknown: u64,
-    /// The verdict on the history.
     pub verdict: Verdict,
 }
 

@@ -30,7 +30,6 @@ pub struct Load {
 }
 
 impl Load {
-    /// Creates a load of `clients` clients.
     pub fn new(clients: usize) -> Self {
         Self {
             targets: (0..clients).collect(),

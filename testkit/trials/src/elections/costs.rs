@@ -8,7 +8,6 @@ use super::downtime::{Downtimes, RANGES, Voting};
 use super::messages::{CASES, Case};
 use super::times::{SUCCESSIONS, Succession, Times};
 
-/// The measured costs of all elections.
 pub struct Costs {
     nodes: Vec<u64>,
     counts: Vec<Counts>,
@@ -19,11 +18,8 @@ pub struct Costs {
 /// A table of results for display.
 #[derive(Clone, Debug)]
 pub struct Figures {
-    /// The table's title.
     pub title: &'static str,
-    /// The names of the columns.
     pub headings: Vec<String>,
-    /// The cells of each row.
     pub rows: Vec<Vec<String>>,
 }
 
@@ -56,7 +52,6 @@ impl Costs {
         Self { nodes: nodes.to_vec(), counts, times, downtimes }
     }
 
-    /// The results as JSON.
     pub fn as_json(&self) -> Value {
         let times = self.times.iter().map(|(succession, times)| {
             let Times { missed_ms, led_ms, known_ms } = times;
@@ -70,7 +65,6 @@ impl Costs {
         })
     }
 
-    /// The results as tables.
     pub fn figures(&self) -> [Figures; 3] {
         let owned =
             |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();

@@ -16,7 +16,6 @@ const ROUND_MS: u64 = 1000;
 pub struct Spread {
     /// The time, in tenths of a round.
     pub tenths: u64,
-    /// Number of messages sent.
     pub messages: u64,
 }
 

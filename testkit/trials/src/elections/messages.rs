@@ -26,7 +26,6 @@ const SOME: usize = 500;
 /// Number of gossip runs averaged.
 const SPREADS: u64 = 1000;
 
-/// All scenarios.
 pub const CASES: [Case; 14] = [
     Case {
         election: "bully",

@@ -28,7 +28,6 @@ pub struct History {
 pub struct Mistake {
     /// The line number, starting at 1. `None` if the error concerns the whole text.
     pub line: Option<usize>,
-    /// Description of the error.
     pub what: String,
 }
 

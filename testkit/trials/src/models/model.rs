@@ -21,13 +21,10 @@ pub struct Model {
 /// The size of a cluster, and its limits on requests and faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Size {
-    /// Number of nodes.
     pub nodes: u8,
     /// Number of user requests.
     pub requests: u8,
-    /// The network model.
     pub network: Network,
-    /// The fault budget.
     pub budget: Budget,
     /// Whether the cluster starts with a leader that all nodes follow.
     pub is_settled: bool,
@@ -55,7 +52,6 @@ impl Size {
     }
 }
 
-/// All models.
 pub static MODELS: [Model; 9] = [
     logs::RAFT,
     logs::PAXOS,
@@ -69,7 +65,6 @@ pub static MODELS: [Model; 9] = [
 ];
 
 impl Model {
-    /// The model of this name.
     pub fn named(name: &str) -> Option<Self> {
         MODELS.into_iter().find(|model| model.name == name)
     }

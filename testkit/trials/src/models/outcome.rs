@@ -13,11 +13,8 @@ use super::{Model, Size};
 pub struct Outcome<'a> {
     /// The protocol.
     pub model: &'a Model,
-    /// The explored size.
     pub size: Size,
-    /// The explorer's findings.
     pub found: &'a Findings,
-    /// Running time, in seconds.
     pub seconds: f64,
 }
 
@@ -29,7 +26,6 @@ impl Outcome<'_> {
         line(names.map(str::to_owned))
     }
 
-    /// The result as JSON.
     pub fn as_json(&self) -> Value {
         let Self { model, size, found, seconds } = self;
         let Budget { timeouts, crashes, losses, duplicates, stalls } = size.budget;

@@ -23,7 +23,6 @@ use super::catch_up::{Arrival, Ledger, Promise, Survivor};
 /// Size of the header that identifies a payload.
 pub(super) const HEAD_BYTES: usize = 8;
 
-/// A message of a run.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Message {
     pub(super) number: u64,

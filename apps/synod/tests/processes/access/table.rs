@@ -132,7 +132,6 @@ impl Section {
         }
     }
 
-    /// The values of all directives with this name.
     pub(super) fn values(&self, name: &str) -> Vec<&'static str> {
         let directives = self.directives.iter().filter(|(directive, _)| *directive == name);
         directives.flat_map(|(_, values)| values.split(" | ")).collect()

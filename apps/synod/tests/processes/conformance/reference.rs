@@ -39,7 +39,6 @@ fn cells() -> Vec<Cell> {
     cells
 }
 
-/// The cell in a service's row that lists these words.
 pub(super) fn cell(service: &str, words: &str) -> Cell {
     let found = cells().into_iter().find(|cell| cell.lists(service, words));
     found.unwrap_or_else(|| panic!("the reference does not list {words:?} for {service}"))

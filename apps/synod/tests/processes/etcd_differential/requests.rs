@@ -25,9 +25,7 @@ fn any_operation(txn: &TxnRequest, test: &dyn Fn(&Request) -> bool) -> bool {
 
 pub(super) struct Generator {
     random: Random,
-    /// The store's revision.
     pub(super) revision: i64,
-    /// The revision of the last compaction.
     pub(super) compacted: i64,
 }
 

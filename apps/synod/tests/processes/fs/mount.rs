@@ -128,7 +128,6 @@ impl Drop for Mount {
     }
 }
 
-/// The error number of an operation, or `None` if it has succeeded.
 fn errno<T>(result: io::Result<T>) -> Option<Errno> {
     result.err().map(|error| Errno::from_io_error(&error).unwrap())
 }

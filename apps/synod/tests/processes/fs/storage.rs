@@ -13,7 +13,6 @@ use super::{ALL, configure, healthy, noise, path, put, read};
 use crate::cluster::{Cluster, run, until};
 use crate::serving::get;
 
-/// A running storage node, which is killed when it is dropped.
 pub(crate) struct StorageNode(pub(crate) KillOnDrop);
 
 impl StorageNode {

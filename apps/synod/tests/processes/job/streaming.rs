@@ -14,7 +14,6 @@ use serde_json::Value;
 use super::Site;
 use crate::cluster::{Ran, run, synod_of};
 
-/// A site with a Hadoop home.
 fn site() -> Site {
     let site = Site::new();
     site.printed(&["hadoop", "home", "home"]);

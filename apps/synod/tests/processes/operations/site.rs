@@ -72,13 +72,11 @@ impl Site {
         });
     }
 
-    /// Rewrites a node's file.
     pub(crate) fn edit(&self, node: usize, edit: impl FnOnce(&str) -> String) {
         let file = self.cluster.config(node);
         fs::write(&file, edit(&fs::read_to_string(&file).unwrap())).unwrap();
     }
 
-    /// The data directory of a node.
     pub(crate) fn dir(&self, node: usize) -> PathBuf {
         self.cluster.path(&format!("node{node}"))
     }
@@ -88,7 +86,6 @@ impl Site {
         &self.cluster.clients[node - 1]
     }
 
-    /// The HTTP addresses of the members.
     pub(crate) fn https(&self) -> Vec<String> {
         self.members.iter().map(|node| self.cluster.https[node - 1].clone()).collect()
     }
@@ -202,7 +199,6 @@ impl Site {
         .await;
     }
 
-    /// Waits until `doctor` finds nothing.
     pub(crate) async fn doctor_finds_nothing(&self) {
         eventually(async || {
             let mut findings = self.doctor().await;

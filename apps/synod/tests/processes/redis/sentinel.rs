@@ -22,7 +22,6 @@ fn sentinel_address(status: &str) -> Option<String> {
     Some(status["sentinel_address"].as_str()?.into())
 }
 
-/// Connects to a node's sentinel.
 async fn sentinel(cluster: &Cluster, node: usize) -> Client {
     let address = until("the sentinel listens", async || {
         sentinel_address(&http_get(&cluster.https[node - 1], "/redis/status").await?)

@@ -103,7 +103,6 @@ impl Case {
         node % self.count.max(2) + 1
     }
 
-    /// Makes the slip.
     pub(super) fn apply(&self, home: &Path) {
         for node in self.affected() {
             let path = self.path(home, node);

@@ -22,7 +22,6 @@ use crate::operations::site::eventually;
 
 /// The folder of the prepared cluster, in the temporary folder.
 pub(super) const PREPARED: &str = "prepared";
-/// The file that lists the writes of the prepared cluster.
 const WRITES_FILE: &str = "writes.json";
 const NODES: [usize; 3] = [1, 2, 3];
 /// One round of writes that may fail. It is longer than the election timeout.
@@ -115,7 +114,6 @@ pub(super) async fn run_case(case: &Case) {
 pub(super) struct Trial {
     pub(super) cluster: Cluster,
     writes: RefCell<Writes>,
-    /// Number of attempted writes.
     attempts: Cell<usize>,
     /// The start of the names of this trial's writes.
     prefix: &'static str,

@@ -78,7 +78,6 @@ impl fmt::Display for Count {
     }
 }
 
-/// Starts all nodes with the library.
 pub(super) fn run_all(cluster: &mut Cluster) {
     let library = preload::compile(&cluster.path(""), LIBRARY);
     for node in 1..=cluster.clients.len() {

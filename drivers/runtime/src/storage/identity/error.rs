@@ -17,63 +17,29 @@ pub enum IdentityError {
         "{dir} is in use by a running process (pid {pid}); stop it, or choose another directory"
     )]
     Locked {
-        /// The directory.
         dir: PathBuf,
         /// The pid in the lock file; `?` if it is not written yet.
         pid: String,
     },
-    /// The directory belongs to another cluster.
     #[error("{dir} belongs to cluster {found:016x}, not {expected:016x}; nothing was changed")]
-    Cluster {
-        /// The directory.
-        dir: PathBuf,
-        /// The directory's cluster id.
-        found: u64,
-        /// The configured cluster id.
-        expected: u64,
-    },
-    /// The directory belongs to another node.
+    Cluster { dir: PathBuf, found: u64, expected: u64 },
     #[error("{dir} belongs to node {found}, not {expected}; nothing was changed")]
-    Node {
-        /// The directory.
-        dir: PathBuf,
-        /// The directory's node id.
-        found: NodeId,
-        /// The configured node id.
-        expected: NodeId,
-    },
+    Node { dir: PathBuf, found: NodeId, expected: NodeId },
     /// The directory belongs to another engine, whose records are incompatible.
     #[error("{dir} was written by {}, and {} cannot read it; nothing was changed; start the node with the \
              engine that the directory has, or with an empty directory", called(.found), called(.expected))]
-    Engine {
-        /// The directory.
-        dir: PathBuf,
-        /// The directory's engine.
-        found: Option<String>,
-        /// The configured engine.
-        expected: Option<String>,
-    },
+    Engine { dir: PathBuf, found: Option<String>, expected: Option<String> },
     /// The directory was written by a version with another layout.
     #[error(
         "{dir} has format {found} and this version reads format {FORMAT}; nothing was changed; run \
          the version that wrote it"
     )]
-    Version {
-        /// The directory.
-        dir: PathBuf,
-        /// The format it has.
-        found: u32,
-    },
+    Version { dir: PathBuf, found: u32 },
     /// The identity and its copy are damaged.
     #[error(
         "{file} is damaged: {why}; nothing was changed; restore it, or start over in an empty directory"
     )]
-    Damaged {
-        /// The path of the damaged file.
-        file: PathBuf,
-        /// A description of the damage.
-        why: String,
-    },
+    Damaged { file: PathBuf, why: String },
     /// There was a log, and it is gone. Its volume may not be mounted yet.
     #[error(
         "{dir} is empty or gone, though this node had a log; nothing was changed; mount it or put it \
@@ -83,22 +49,10 @@ pub enum IdentityError {
         /// The missing log directory.
         dir: PathBuf,
     },
-    /// The directory cannot be written.
     #[error("{dir} cannot be written: {error}; nothing was changed")]
-    NotWritable {
-        /// The directory.
-        dir: PathBuf,
-        /// The underlying error.
-        error: io::Error,
-    },
-    /// Something else failed.
+    NotWritable { dir: PathBuf, error: io::Error },
     #[error("{path}: {error}; nothing was changed")]
-    Io {
-        /// The path being read or written.
-        path: PathBuf,
-        /// The underlying error.
-        error: io::Error,
-    },
+    Io { path: PathBuf, error: io::Error },
 }
 
 impl IdentityError {

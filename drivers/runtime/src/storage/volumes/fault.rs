@@ -48,7 +48,6 @@ impl VolumeFault {
         }
     }
 
-    /// The volume's folder.
     pub fn path(&self) -> &Path {
         &self.0.volume.path
     }

@@ -17,9 +17,7 @@ const RECORD_FILE: &str = "volumes.toml";
 /// The owner of a volume. A repair or a recovery changes none of these fields.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Marker {
-    /// The volume's name.
     pub volume: String,
-    /// The node that uses the volume.
     pub node: NodeId,
     /// The node's founding, once it is known.
     pub founding: Option<FoundingId>,

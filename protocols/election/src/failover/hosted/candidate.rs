@@ -178,7 +178,6 @@ impl Shard {
         }
     }
 
-    /// Handles a vote request.
     pub(super) fn answer_candidate<R: VoteRules>(
         &mut self,
         shared: &mut Shared<R>,

@@ -8,9 +8,7 @@ use synod_engine::{ConfigError, NodeId, Sound};
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Config<R = Sound> {
-    /// This host.
     pub node: NodeId,
-    /// Interval between heartbeats.
     pub heartbeat_ms: u64,
     /// Time without a lease request after which a primary is suspected.
     pub timeout_ms: u64,
@@ -29,7 +27,6 @@ pub struct Config<R = Sound> {
 
 impl Config<Sound> {
     /// The defaults for `node`. A failed primary is replaced in less than three seconds.
-    #[must_use]
     pub fn new(node: NodeId) -> Self {
         Self::with_rules(node, Sound, Sound)
     }

@@ -12,7 +12,6 @@ use synod_engine::Class;
 use super::{Stamp, Term};
 use crate::failover::Progress;
 
-/// A message between hosts.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Message {
     /// The sender's view of some shards, sent to all hosts.
@@ -21,7 +20,6 @@ pub enum Message {
     Grants(Vec<Grant>),
     /// A vote request (`FAILOVER_AUTH_REQUEST`).
     AuthRequest {
-        /// The shard's id.
         shard: u32,
         /// The epoch in which the candidate would lead.
         epoch: u64,
@@ -30,9 +28,7 @@ pub enum Message {
     },
     /// A granted vote (`FAILOVER_AUTH_ACK`).
     AuthAck {
-        /// The shard's id.
         shard: u32,
-        /// The epoch that the vote is for.
         epoch: u64,
         /// The term that the request named.
         stamp: Stamp,
@@ -69,7 +65,6 @@ pub(super) enum Holding {
 pub struct Grant {
     pub(super) shard: u32,
     pub(super) stamp: Stamp,
-    /// The start of the lease, copied from the request.
     pub(super) lease_start_ns: u64,
 }
 

@@ -59,7 +59,6 @@ pub(super) struct Peer {
     pub(super) holding: Holding,
 }
 
-/// A host's state for one shard.
 #[derive(Clone, Hash)]
 pub(super) struct Shard {
     pub(super) memory: ShardMemory,

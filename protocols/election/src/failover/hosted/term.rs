@@ -84,7 +84,6 @@ pub struct Memory {
     pub(super) shards: Vec<ShardMemory>,
 }
 
-/// The durable state of one shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub(super) struct ShardMemory {
     pub(super) shard: u32,

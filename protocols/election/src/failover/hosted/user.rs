@@ -22,12 +22,10 @@ pub enum Request {
 pub struct Layout {
     /// Rises with each change. A layout with a lower version is ignored.
     pub version: u64,
-    /// All hosts of the cluster.
     pub hosts: Vec<NodeId>,
     /// Whether a shard waits for a copy that is in sync until its host leaves the cluster. Otherwise
     /// it waits only while the copy is in its [`Placement`].
     pub is_safe: bool,
-    /// All shards.
     pub shards: Vec<Placement>,
 }
 
@@ -51,10 +49,8 @@ pub struct Report {
     pub copies: Vec<CopyReport>,
 }
 
-/// The state of one local copy.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct CopyReport {
-    /// The shard's id.
     pub shard: u32,
     /// The [`Assignment::serial`] that the copy had applied when this state was read.
     pub serial: u64,
@@ -86,7 +82,6 @@ pub struct Assignments(pub Vec<Assignment>);
 /// The state of a shard, and this host's part in it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Assignment {
-    /// The shard's id.
     pub shard: u32,
     /// Rises whenever `role`, `epoch` or `handover_to` changes. Starts at 1 after each restart.
     pub serial: u64,
@@ -94,7 +89,6 @@ pub struct Assignment {
     pub epoch: u64,
     /// The primary; `None` during an election.
     pub primary: Option<NodeId>,
-    /// The role of the local copy.
     pub role: Role,
     /// A primary may run commands before this time, in the clock of [`Report::now`].
     pub lease: Option<Instant>,
@@ -120,13 +114,11 @@ pub enum Role {
     None,
     /// Keeps its copy unchanged: runs no command and does not replicate.
     Idle,
-    /// Follows the primary.
     Replica,
     /// Feeds the replicas, and runs commands while it has a lease.
     Primary,
 }
 
-/// Data that a shard has lost.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Loss {
     /// All copies were lost, and the shard started empty.

@@ -12,10 +12,8 @@ use synod_engine::{Context, NodeId, SmallMap};
 use super::settled::{Found, Settled};
 use crate::fle::{Config, Fle, Notification, Round, Rules, State, Timer, Vote};
 
-/// The state of a looking node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Looking {
-    /// The round it votes in.
     pub(crate) round: Round,
     /// The node's vote for itself; `None` for a non-voter.
     pub(crate) own: Option<Vote>,

@@ -13,7 +13,6 @@ use synod_log::FollowerRequests;
 use crate::multi::state::{Context, State};
 use crate::multi::{Message, Rules, Timer};
 
-/// The state of a follower.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Follower {
     pub(crate) leader: Option<NodeId>,

@@ -44,7 +44,6 @@ impl Leader {
         }
     }
 
-    /// Handles a follower's confirmation of a read round.
     pub(crate) fn round_confirmed<R: Rules>(
         &mut self,
         state: &State<R>,

@@ -23,7 +23,6 @@ pub(crate) struct Evidence {
     mark: Option<(ViewId, u64, u64)>,
 }
 
-/// The order checker of one process.
 pub(crate) struct OrderChecker {
     order: Order,
     incarnations: SmallMap<NodeId, Incarnation>,
@@ -36,7 +35,6 @@ pub(crate) struct OrderChecker {
     count: u64,
     /// A hash of the whole delivery sequence after each recent message.
     marks: VecDeque<u64>,
-    /// Number of messages checked.
     pub(crate) checked: u64,
     /// A description of the first order violation.
     pub(crate) broken: Option<String>,

@@ -9,10 +9,8 @@ use toml::{Table, Value};
 
 use super::python;
 
-/// The configuration of a chat.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Plan {
-    /// The delivery order of the messages.
     pub ordering: Order,
     /// `host:port` of each process, by its number.
     pub hosts: Vec<String>,

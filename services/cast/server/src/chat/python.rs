@@ -51,7 +51,6 @@ fn is_quote(character: char) -> bool {
 struct Reader<'a> {
     text: &'a str,
     rest: Peekable<CharIndices<'a>>,
-    /// The current nesting depth.
     depth: usize,
 }
 

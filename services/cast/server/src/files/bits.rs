@@ -43,7 +43,6 @@ impl Bits {
         self.words.iter().flat_map(|word| word.to_le_bytes()).collect()
     }
 
-    /// Whether the set contains `number`.
     pub(crate) fn has(&self, number: usize) -> bool {
         self.words.get(number / 64).is_some_and(|word| word >> (number % 64) & 1 == 1)
     }
@@ -58,7 +57,6 @@ impl Bits {
         range.filter(|number| self.has(*number))
     }
 
-    /// Inserts several numbers.
     pub(crate) fn extend(&mut self, numbers: impl Iterator<Item = usize>) {
         for number in numbers {
             self.put(number);
@@ -103,7 +101,6 @@ impl Bits {
         self.bound
     }
 
-    /// The size of the set.
     pub(crate) fn count(&self) -> usize {
         self.count
     }

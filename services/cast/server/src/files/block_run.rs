@@ -1,6 +1,5 @@
 //! Collects consecutive blocks at a receiver, so that one system call writes them all.
 
-/// Maximum size of a run.
 const MAX_BYTES: usize = 64 << 10;
 
 /// Consecutive blocks of one transfer. All but the last have the same length.

@@ -37,7 +37,6 @@ enum Packet {
     Segment,
 }
 
-/// The link to one receiver.
 #[derive(Clone)]
 struct Link {
     bits_per_second: u64,

@@ -15,7 +15,6 @@ const MAX_LIST_BYTES: u64 = 32 << 20;
 /// Minimum block size that an offer may have.
 const LEAST_BLOCK_BYTES: u16 = 512;
 
-/// An entry of the file list.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Listed {
     /// A name without folders.
@@ -28,7 +27,6 @@ pub(crate) struct Listed {
 }
 
 impl Listed {
-    /// The number of blocks in the file.
     pub(crate) fn blocks(&self) -> u64 {
         self.size_bytes.div_ceil(self.block_bytes.into())
     }
@@ -63,17 +61,14 @@ impl Layout {
         Some(Self { list, first, end: first.checked_add(offer.blocks)? })
     }
 
-    /// The total number of sections.
     pub(crate) fn sections(self) -> u32 {
         self.end.div_ceil(SECTION as u32)
     }
 
-    /// The number of sections that hold the file list.
     pub(crate) fn list_sections(self) -> u32 {
         self.first / SECTION as u32
     }
 
-    /// The blocks of a section.
     pub(crate) fn blocks_of(self, section: u32) -> Range<u32> {
         let start = section * SECTION as u32;
         let end = if section < self.list_sections() { self.list } else { self.end };

@@ -57,10 +57,12 @@ pub(crate) enum FromSender {
     /// Announces a transfer.
     Offer(Offer),
     /// Asks which blocks of a section are missing, after `round` rounds of sending it.
-    Query { section: u32, round: u32 },
+    Query {
+        section: u32,
+        round: u32,
+    },
     /// A keepalive, which the receiver answers.
     Keepalive,
-    /// The transfer is over.
     End,
     /// Announces a one-way transfer, in which receivers send nothing.
     Announce(Offer),
@@ -87,12 +89,10 @@ pub(crate) struct BlockCounts {
     pub(crate) arrived: u64,
 }
 
-/// A message from a receiver to the sender.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum FromReceiver {
     /// Requests the offered files.
     Join {
-        /// The receiver's display name.
         name: String,
         /// The capacity of the receiver's socket buffer, in datagrams.
         room: u32,
@@ -123,7 +123,6 @@ pub(crate) fn is_same_folder(one: u64, other: u64) -> bool {
     one >> 32 == other >> 32
 }
 
-/// A decoded datagram.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Datagram<'a> {
     Piece {
@@ -230,7 +229,6 @@ pub(crate) fn from_sender(transfer: u64, stamp: u64, content: &FromSender) -> Ve
     out
 }
 
-/// Encodes a receiver's message as a datagram.
 pub(crate) fn from_receiver(
     transfer: u64,
     receiver: u64,

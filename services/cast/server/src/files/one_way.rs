@@ -20,7 +20,6 @@ use super::{Error, OneWay, Progress, SendOptions, Sending, Summary};
 /// The transfer fails if the system refuses datagrams for this long.
 const MAX_OUTAGE: Duration = Duration::from_secs(10);
 
-/// A running one-way transfer.
 pub(crate) struct OneWayRun<'a> {
     transfer: u64,
     schedule: Schedule,

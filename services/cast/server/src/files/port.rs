@@ -79,7 +79,6 @@ impl Port {
         Some(Pacer::new(options.rate_bits_per_second?, datagram_bytes, header_bytes))
     }
 
-    /// Waits until a datagram arrives.
     pub(crate) async fn readable(&self) {
         // The next read reports the error.
         self.socket.readable().await.ok();

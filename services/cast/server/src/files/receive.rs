@@ -13,7 +13,6 @@ use super::options::check_stream_name;
 use super::receiver::Receiver;
 use super::{Error, Network, ReceiveOptions, message, parts};
 
-/// The settings of a receiver.
 #[derive(Clone, Debug)]
 pub struct Receiving {
     /// The destination folder, created if missing.
@@ -22,7 +21,6 @@ pub struct Receiving {
     pub place: Network,
     /// The unicast address, for senders that do not reach the group. `None` takes any free port.
     pub listen: Option<SocketAddr>,
-    /// The receiver's display name.
     pub name: String,
     /// Whether to stop after the first transfer.
     pub is_once: bool,
@@ -35,13 +33,10 @@ pub struct Receiving {
 /// An event of a receiver.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Arrival {
-    /// A transfer has begun.
     Begun {
-        /// The number of files.
         files: usize,
         /// The total size of the files.
         bytes: u64,
-        /// The sender's address.
         from: SocketAddr,
     },
     /// The share of the transfer received so far, in thousandths.
@@ -50,23 +45,16 @@ pub enum Arrival {
     Whole {
         /// The file's path below the folder.
         name: String,
-        /// The file's size.
         bytes: u64,
     },
     /// A file, folder or link could not be received.
     Failed {
         /// The path below the folder, or `transfer` if the whole transfer is refused.
         name: String,
-        /// The reason.
         why: String,
     },
     /// The transfer has ended: every file is complete or has failed.
-    Ended {
-        /// The number of complete files.
-        whole: usize,
-        /// The number of failed files.
-        failed: usize,
-    },
+    Ended { whole: usize, failed: usize },
     /// The sender went away before the transfer was complete. A later transfer can resume it.
     /// A one-way transfer first reports each missing file as `Failed`, and then `Ended`.
     Broken,

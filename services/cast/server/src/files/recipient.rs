@@ -84,7 +84,6 @@ struct Deafness {
     probed_at: Duration,
 }
 
-/// The outcome for a receiver.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum End {
     /// The receiver finished, possibly with failed files.

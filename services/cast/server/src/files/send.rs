@@ -12,7 +12,6 @@ use super::send_loop::Run;
 use super::source::Source;
 use super::{Error, Network, SendOptions};
 
-/// The settings of a sender.
 #[derive(Clone, Debug)]
 pub struct Sending {
     /// The files and folders. The last components of their paths must differ.
@@ -31,28 +30,22 @@ pub struct Sending {
     pub receiver_timeout: Duration,
 }
 
-/// A progress event of a sender.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Progress {
     /// The sender has begun to look for receivers.
     Calls {
-        /// The number of files.
         files: usize,
         /// The total size of the files.
         bytes: u64,
     },
-    /// A receiver has joined.
     Joined {
-        /// The receiver's display name.
         name: String,
-        /// The receiver's address.
         address: SocketAddr,
     },
     /// A periodic report during the transfer.
     Sent {
         /// The share that the slowest receiver has, in thousandths.
         least: u64,
-        /// The number of receivers.
         receivers: usize,
     },
 }
@@ -60,7 +53,6 @@ pub enum Progress {
 /// The result of a transfer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Summary {
-    /// The number of files.
     pub files: usize,
     /// The total size of the files.
     pub bytes: u64,
@@ -75,9 +67,7 @@ pub struct Summary {
 /// The result of a transfer for one receiver.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Served {
-    /// The receiver's display name.
     pub name: String,
-    /// The receiver's address.
     pub address: SocketAddr,
     /// `Ok` if the receiver has all files, otherwise the reason.
     pub outcome: Result<(), String>,

@@ -43,7 +43,6 @@ const WARN_AFTER: Duration = Duration::from_secs(5);
 /// The first interval between offers of a later segment of a stream. The stream pauses meanwhile.
 const GATHER_INTERVAL: Duration = Duration::from_millis(4);
 
-/// A running transfer.
 pub(crate) struct Run<'a> {
     config: &'a Sending,
     offer: Offer,

@@ -40,7 +40,6 @@ const REPORTS_PER_WINDOW: u64 = 4;
 /// The unused time that a sender behind a rate limiter makes up for. Timers are up to 2 ms late.
 const MAX_BURST: Duration = Duration::from_millis(3);
 
-/// The state of a sender.
 #[derive(Clone)]
 pub(crate) struct Sender {
     layout: Layout,
@@ -52,7 +51,6 @@ pub(crate) struct Sender {
     open: BTreeMap<u32, Section>,
     /// Every active receiver has all sections before this one.
     settled: u32,
-    /// Number of active receivers.
     active_count: usize,
     /// Number of blocks sent, including parity.
     pub(crate) stamp: u64,
@@ -143,7 +141,6 @@ impl Sender {
         }
     }
 
-    /// Handles a message from a receiver.
     pub(crate) fn on_message(
         &mut self,
         now: Duration,

@@ -30,13 +30,11 @@ use scenario::Scenario;
 /// The names of the rules that a run can disable.
 pub const RULES: &[&str] = super::rules::RULES;
 
-/// A description of each rule.
 pub const MEANINGS: &[&str] = super::rules::MEANINGS;
 
 /// The mixes of faults, beyond those of the links. Only runs of the first have a bound on overhead.
 pub const MIXES: &[Mix] = &[STEADY, ROUGH];
 
-/// The transports that file transfers work over.
 pub const TRANSPORTS: &[Transport] = &[Transport::Datagrams];
 
 /// Coverage points that a set of runs must reach.
@@ -74,7 +72,6 @@ const FAULTS_TIME: Duration = Duration::from_secs(5);
 type Cluster = Sim<Host, (), Checks, ()>;
 
 /// Runs the plan's seed without the given rules. The plan's number of events sets the files' size.
-#[must_use]
 pub fn run(plan: Plan, rules: Without) -> Run {
     // Delays alone excuse no overhead and no failure.
     let Mix { delay, sync, .. } = plan.mix;

@@ -11,7 +11,6 @@ use super::manifest::{Extension, Manifest, Segment};
 use super::message::Offer;
 use super::{Error, SendOptions, walk};
 
-/// Maximum number of open files.
 const MAX_OPEN: usize = 64;
 
 /// A reader for the blocks of the file list and the files.

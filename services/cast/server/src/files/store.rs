@@ -22,7 +22,6 @@ use super::list::{self, Listed};
 use super::manifest::{Attributes, Extension, Handling, Manifest, Tree};
 use super::parts::{self, note, part};
 
-/// Maximum number of open files.
 const MAX_OPEN: usize = 64;
 
 /// Minimum file size for which progress is saved.

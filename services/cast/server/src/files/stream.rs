@@ -31,11 +31,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum StreamProgress {
-    /// A receiver has joined.
     Joined {
-        /// The receiver's display name.
         name: String,
-        /// The receiver's address.
         address: SocketAddr,
     },
     /// A segment has been confirmed.
@@ -47,7 +44,6 @@ pub enum StreamProgress {
     },
 }
 
-/// An error in sending or receiving a stream.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StreamError {
@@ -62,7 +58,6 @@ pub enum StreamError {
     Incomplete {
         /// The number of bytes that a receiver has written, or that were confirmed to a sender.
         bytes: u64,
-        /// The reason.
         why: String,
     },
 }

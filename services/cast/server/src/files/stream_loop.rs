@@ -13,7 +13,6 @@ use super::send_loop::Run;
 use super::source::Source;
 use super::{Error, Progress, SendOptions, Sending, Served, StreamError, StreamProgress, Summary};
 
-/// A stream that is being sent.
 pub(crate) struct StreamRun<'a> {
     config: &'a Sending,
     options: &'a SendOptions,

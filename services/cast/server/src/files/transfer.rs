@@ -23,14 +23,12 @@ pub(crate) const LINGER: Duration = Duration::from_secs(2);
 /// The timeout of a one-way transfer, which cannot get its file list again after it was closed.
 const ONE_WAY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// An incoming transfer.
 pub(crate) struct Transfer {
     /// The address for replies.
     pub(crate) sender: SocketAddr,
     offer: Offer,
     layout: Layout,
     pub(crate) reception: Reception,
-    /// Whether the sender expects no replies.
     pub(crate) is_one_way: bool,
     pub(crate) began_at: Instant,
     last_seen: Instant,
@@ -213,7 +211,6 @@ impl Transfer {
         Some(FromReceiver::Done { whole: whole as u32, failed: failed as u32, why })
     }
 
-    /// Whether `Done` was sent.
     pub(crate) fn has_reported_done(&self) -> bool {
         self.has_reported_done
     }

@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synod_engine::{SmallMap, Input, Instant, NodeId, Random, Token};
+use synod_engine::{Input, Instant, NodeId, Random, SmallMap, Token};
 use synod_key::Mismatch;
 use synod_multicast::{Event, Message, Multicast, Request};
 use synod_runtime::Clock;
@@ -46,7 +46,6 @@ pub(crate) struct Published {
     pub(crate) mismatch: Option<Mismatch>,
 }
 
-/// The state of a member's thread.
 pub(crate) struct Core {
     pub(crate) host: Host<Multicast>,
     pub(crate) out: Out,

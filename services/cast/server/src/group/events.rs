@@ -25,13 +25,11 @@ struct Batch {
     room: Option<OwnedSemaphorePermit>,
 }
 
-/// The sending end of the event queue.
 pub(crate) struct EventSender {
     batches: mpsc::Sender<Batch>,
     room: Arc<Semaphore>,
 }
 
-/// Creates a queue for up to `max_queued` events.
 pub(crate) fn channel(max_queued: usize) -> (EventSender, Events) {
     // Every batch except the final one holds at least one permit.
     let (sender, batches) = mpsc::channel(max_queued + 1);

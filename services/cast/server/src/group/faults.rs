@@ -15,7 +15,6 @@ const MAX_DELAYED: usize = 1 << 16;
 /// A delayed datagram: send time, sequence number, destination and bytes.
 type Delayed = (Instant, u64, SocketAddr, Vec<u8>);
 
-/// The fault injector.
 pub(crate) struct FaultInjector {
     faults: Faults,
     random: Random,
@@ -31,7 +30,6 @@ impl FaultInjector {
         Self { faults, random, delayed: BinaryHeap::new(), count: 0, lost: 0 }
     }
 
-    /// Whether no faults are configured.
     pub(crate) fn is_fault_free(&self) -> bool {
         self.faults == Faults::default()
     }

@@ -21,7 +21,6 @@ const PROBE_LATER: Duration = Duration::from_secs(1);
 /// Interval between two [`Notice::Lossy`] to one member.
 const WARN_EVERY: Duration = Duration::from_millis(500);
 
-/// The table of the other members.
 pub(crate) struct Peers {
     me: From,
     group: Option<SocketAddr>,
@@ -30,7 +29,6 @@ pub(crate) struct Peers {
     probe_at: Instant,
 }
 
-/// Another member.
 #[derive(Clone, Copy, Debug, Default)]
 struct Peer {
     /// `None` while the peer's name has not resolved and no datagram has arrived from it.
@@ -122,7 +120,6 @@ impl Peers {
         from != self.me && !self.is_at(from, source)
     }
 
-    /// A member's address, if known.
     pub(crate) fn address(&self, node: NodeId) -> Option<SocketAddr> {
         self.peers.get(&node)?.address
     }

@@ -74,7 +74,6 @@ fn options(args: &ElectArgs) -> Result<Options> {
     Ok(options)
 }
 
-/// Prints an event as JSON or as text.
 fn print_event(args: &ElectArgs, id: u64, since_us: u64, event: Event) {
     let (mut object, text) = (event.as_json(), event.describe(id));
     let at_us = now_us();

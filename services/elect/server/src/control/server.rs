@@ -36,7 +36,6 @@ pub(crate) struct NodeView {
     pub(crate) group: Option<Group>,
 }
 
-/// The state that all requests share.
 pub(super) struct Shared {
     pub(super) config: Config,
     addresses: Vec<String>,

@@ -22,7 +22,6 @@ use tokio::time::{sleep, timeout};
 /// Timeout for the next report from a node.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The settings of an election benchmark.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The executable that runs a node.

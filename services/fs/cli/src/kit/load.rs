@@ -34,7 +34,6 @@ pub struct Files {
     pub in_flight: usize,
 }
 
-/// The results of one phase.
 #[derive(Debug)]
 pub struct Phase {
     /// `write`, `read`, `create`, `stat`, `rename`, `delete` or `append`.
@@ -43,7 +42,6 @@ pub struct Phase {
     pub latencies: Histogram<u64>,
     /// The bytes written or read, without copies.
     pub bytes: u64,
-    /// The duration of the phase.
     pub time: Duration,
 }
 
@@ -165,7 +163,6 @@ pub(super) async fn measure(
     Ok(Phase { name, latencies: latencies.into_inner(), bytes: 0, time: begin.elapsed() })
 }
 
-/// Converts an error of the file system's client.
 pub(super) fn failed(error: synod_fs_client::Error) -> Error {
     match error {
         error @ synod_fs_client::Error::Unavailable(_) => Error::Unreachable(error.to_string()),

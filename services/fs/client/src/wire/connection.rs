@@ -146,7 +146,6 @@ impl Connection {
         self.send(&reply).await
     }
 
-    /// Sends a message.
     pub async fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
         self.send_bytes(&Self::frame(message)).await
     }
@@ -187,7 +186,6 @@ impl Connection {
         decode(&body).map_err(io::Error::other)
     }
 
-    /// Sends bulk bytes.
     pub async fn send_bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.framed.send(bytes).await
     }

@@ -13,7 +13,6 @@ use crate::Sizes;
 
 /// The result of the last [`Step`].
 pub enum Input {
-    /// The read begins.
     Start,
     /// The reply of this server.
     Read(NodeId, Result<Bytes, Fault>),
@@ -45,7 +44,6 @@ pub struct HolderRead<'a> {
 
 impl<'a> HolderRead<'a> {
     /// A read of `range` from a chunk with these holders.
-    #[must_use]
     pub fn new(holders: &'a [NodeId], range: Range<u32>, sizes: Sizes) -> Self {
         let Sizes { block_bytes, .. } = sizes;
         Self {
@@ -58,7 +56,6 @@ impl<'a> HolderRead<'a> {
         }
     }
 
-    /// Handles one input.
     pub fn step(&mut self, input: Input, now: Instant, peers: &mut Peers) -> Step {
         match input {
             Input::Start => self.begin_part(now, peers),

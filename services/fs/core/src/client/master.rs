@@ -19,7 +19,6 @@ pub struct Masters<A> {
 
 impl<A: Clone + PartialEq> Masters<A> {
     /// Starts with the addresses that the user gave.
-    #[must_use]
     pub fn new(addresses: Vec<A>) -> Self {
         Self { addresses, has_connected: false }
     }
@@ -81,7 +80,6 @@ pub struct MasterCall {
 
 impl MasterCall {
     /// Starts a command or a query. The driver sends it to [`Masters::first`].
-    #[must_use]
     pub fn new(is_command: bool, deadline: Instant) -> Self {
         let backoff = Backoff::until(deadline);
         Self { backoff, is_command, is_in_doubt: false, failures: 0, refusal: None }

@@ -98,7 +98,6 @@ impl Peers {
         self.neighbor = near.or(local.map(|(id, _)| *id));
     }
 
-    /// The distance from the client to `server`.
     pub(crate) fn distance(&self, server: NodeId) -> Distance {
         let is_local =
             |location: &Location| location.is_up && self.own_hosts.contains(&location.host);

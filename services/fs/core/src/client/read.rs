@@ -29,9 +29,7 @@ pub enum Step {
     Read(Chunk, Range<u32>),
     /// Ask the master for the chunk at the piece's index.
     Locate,
-    /// Wait for this long.
     Pause(Duration),
-    /// The read has ended.
     Done(Result<Bytes, Error>),
 }
 
@@ -49,7 +47,6 @@ pub struct PieceRead {
 impl PieceRead {
     /// A read of `range` of a chunk that begins at `chunk_offset` of its file. A hole is the
     /// default chunk.
-    #[must_use]
     pub fn new(chunk: Chunk, chunk_offset: u64, range: Range<u32>, deadline: Instant) -> Self {
         Self { chunk, chunk_offset, range, backoff: Backoff::until(deadline), fault: None }
     }

@@ -23,11 +23,8 @@ use crate::{Error, Sizes};
 /// The bytes of one atomic write, and their destination.
 #[derive(Clone)]
 pub struct Piece {
-    /// The id of the write.
     pub id: RequestId,
-    /// The file to write.
     pub file: InodeId,
-    /// The file's chunk size.
     pub chunk_bytes: u32,
     /// The chunk to write.
     pub target: Target,
@@ -57,7 +54,6 @@ pub enum Step {
     Push(NodeId, Vec<NodeId>, Bytes),
     /// Send the write to the primary of the lease. Earlier steps change no file.
     Submit(Lease, Write),
-    /// Wait for this long.
     Pause(Duration),
     /// The write has ended, with the file offset at which it took effect.
     Done(Result<u64, Error>),
@@ -99,7 +95,6 @@ pub struct PieceWrite {
 
 impl PieceWrite {
     /// A write that makes no new attempt after `deadline`.
-    #[must_use]
     pub fn new(piece: Piece, sizes: Sizes, deadline: Instant) -> Self {
         let (inline_bytes, backoff) = (sizes.inline_bytes, Backoff::until(deadline));
         Self { piece, inline_bytes, backoff, granted: None, failed: None }

@@ -32,13 +32,11 @@ pub enum Input {
     Located(Locations),
     /// The result of the read from the holders.
     Probed(Result<(), Fault>),
-    /// The garbage was deleted.
     Deleted,
     /// The chunks that passed the filter.
     Filtered(Vec<Chunk>),
     /// The master has accepted the command.
     Offered,
-    /// The step has failed.
     Failed,
 }
 
@@ -119,7 +117,6 @@ impl Locations {
 
     /// The locations in the answer to a [`Query::Locate`](synod_fs_namespace::Query::Locate) of
     /// `handles`. A master that has disks accepts offers.
-    #[must_use]
     pub fn of_answer(handles: Vec<Handle>, chunks: Vec<Option<Chunk>>) -> Self {
         let locations = chunks.into_iter().map(|chunk| match chunk {
             None => Location::NoDisk,
@@ -158,13 +155,11 @@ struct Page {
 
 impl Audit {
     /// The audit of a server that has just started.
-    #[must_use]
     pub fn new(server: NodeId) -> Self {
         Self { server, is_first_pass: true, from: Handle::default(), page: Page::default() }
     }
 
     /// Whether the current page is the first of a pass.
-    #[must_use]
     pub fn is_at_start(&self) -> bool {
         self.from == Handle::default()
     }

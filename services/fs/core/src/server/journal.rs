@@ -50,7 +50,6 @@ impl Shape {
 
     /// Whether a chunk of this length is journaled: up to 512 KiB in a real server. A disk of
     /// 100 MB/s writes that much in 5 ms, so a second copy of more would cost the flush that it saves.
-    #[must_use]
     pub fn takes(self, length: usize) -> bool {
         length <= self.half_bytes / 16
     }
@@ -77,7 +76,6 @@ struct Half {
 
 impl Journal {
     /// An empty journal. `seed` is drawn at random, so that no contents can imitate a record.
-    #[must_use]
     pub fn new(shape: Shape, seed: u64) -> Self {
         Self::with_rules(shape, seed, Without::default())
     }
@@ -144,13 +142,11 @@ impl Journal {
     }
 
     /// Whether the file of this chunk must be synced before it changes.
-    #[must_use]
     pub fn is_unsynced(&self, handle: Handle) -> bool {
         self.open.unsynced.contains(&handle) || self.closed.unsynced.contains(&handle)
     }
 
     /// All chunks for which [`is_unsynced`](Self::is_unsynced) holds.
-    #[must_use]
     pub fn unsynced(&self) -> Vec<Handle> {
         self.open.unsynced.union(&self.closed.unsynced).copied().collect()
     }
@@ -162,13 +158,11 @@ impl Journal {
     }
 
     /// Whether there is no record.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.open.used_bytes == 0 && self.closed.used_bytes == 0
     }
 
     /// Whether a half takes no more records.
-    #[must_use]
     pub fn is_checkpoint_due(&self) -> bool {
         self.closed.used_bytes > 0
     }

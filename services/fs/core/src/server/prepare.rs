@@ -11,11 +11,8 @@ use crate::Sizes;
 
 /// The result of the last [`Step`].
 pub enum Input {
-    /// The preparation begins.
     Start,
-    /// The result of the write.
     Written(Result<(), Fault>),
-    /// The result of the reservation.
     Reserved(Result<(), Fault>),
     /// The result of the [`HolderRead`](crate::client::holders::HolderRead).
     Fetched(Result<Bytes, Fault>),
@@ -43,14 +40,11 @@ pub struct Preparation {
 }
 
 impl Preparation {
-    /// A preparation of `mutation`.
-    #[must_use]
     pub fn new(mutation: &Mutation, sizes: Sizes) -> Self {
         let (base_bytes, transfer_bytes) = (mutation.base.length, sizes.transfer_bytes);
         Self { base_bytes, transfer_bytes, contents: Vec::new(), has_fetched: false }
     }
 
-    /// Handles one input.
     pub fn step(&mut self, input: Input) -> Step {
         match input {
             Input::Start if self.base_bytes > CHUNK_BYTES => Step::Done(Err(Fault::Invalid)),

@@ -67,7 +67,6 @@ struct Held<W> {
 
 impl<W> Primaries<W> {
     /// An empty table. `seed` must differ between restarts of the server.
-    #[must_use]
     pub fn new(server: NodeId, sizes: Sizes, seed: u64) -> Self {
         let (inline_bytes, nonces) = (sizes.inline_bytes, Random::new(seed));
         Self { server, inline_bytes, nonces, leases: BTreeMap::new() }

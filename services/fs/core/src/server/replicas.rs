@@ -16,9 +16,7 @@ use super::Inventory;
 /// The purpose for which a chunk file is opened.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
-    /// Reading only.
     Read,
-    /// Reading and writing.
     Write,
     /// Reading and writing, after creating the file if it is missing.
     Create,

@@ -12,7 +12,6 @@ use crate::Sizes;
 
 /// The result of the last [`Step`].
 pub enum Input {
-    /// The scrub begins.
     Start,
     /// A pause has ended.
     Ready,
@@ -28,7 +27,6 @@ pub enum Step {
     Holdings(Handle),
     /// [Read](super::replicas::read) this range of a local replica, which marks damage.
     Read(Handle, Stamp, Range<u32>),
-    /// Wait for this long.
     Pause(Duration),
 }
 
@@ -57,7 +55,6 @@ impl Scrub {
     ///
     /// # Panics
     /// If the rate is zero.
-    #[must_use]
     pub fn new(pace: Pace, sizes: Sizes, inventory: &Inventory, random: u64) -> Self {
         assert!(pace.bytes_per_s > 0, "the rate of a scrub must not be zero");
         let present = &inventory.present;
@@ -66,7 +63,6 @@ impl Scrub {
         Self { pace, sizes, chunks: VecDeque::new(), offset: 0, next }
     }
 
-    /// Handles one input.
     pub fn step(&mut self, input: Input, inventory: &Inventory) -> Step {
         match input {
             Input::Start => return Step::Pause(self.pace.pause),

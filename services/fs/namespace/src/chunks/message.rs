@@ -36,13 +36,11 @@ pub struct Stamp {
 
 impl Stamp {
     /// Whether `other` is later. Of two that differ only in their nonce, neither is.
-    #[must_use]
     pub fn precedes(self, other: Self) -> bool {
         (self.version, self.serial) < (other.version, other.serial)
     }
 
     /// Whether the state began in the master's log, so that the members may still have its bytes.
-    #[must_use]
     pub fn is_logged(self) -> bool {
         self.serial == 0 && self != Self::default()
     }
@@ -51,7 +49,6 @@ impl Stamp {
 /// A committed state of a chunk, and where to read it.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub struct Chunk {
-    /// The chunk's handle.
     pub handle: Handle,
     /// The stamp of the committed state.
     pub stamp: Stamp,
@@ -67,7 +64,6 @@ impl Chunk {
     ///
     /// A replica that no longer has the requested state answers with a later committed one. The bytes
     /// of a read are therefore those of this state only if the master still lists it after the read.
-    #[must_use]
     pub fn state(&self) -> (Handle, Stamp, u32) {
         (self.handle, self.stamp, self.length)
     }
@@ -76,7 +72,6 @@ impl Chunk {
 /// The right to change a chunk, until the master grants another or revokes it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Lease {
-    /// The leased chunk.
     pub handle: Handle,
     /// The number of the lease.
     pub version: Version,
@@ -100,15 +95,12 @@ pub struct RequestId {
 /// A client's write request to a primary.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Write {
-    /// The request's id.
     pub id: RequestId,
     /// The position in the chunk.
     pub position: Position,
-    /// The bytes.
     pub payload: Payload,
 }
 
-/// The position of a write in a chunk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Position {
     /// At this offset, over whatever is there.
@@ -122,7 +114,6 @@ pub enum Position {
 /// The bytes of a write, or a reference to them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Payload {
-    /// The bytes themselves.
     Inline(Bytes),
     /// The bytes are in a buffer on each server of the chain.
     Pushed {
@@ -135,7 +126,6 @@ pub enum Payload {
 
 impl Payload {
     /// The length in bytes.
-    #[must_use]
     pub fn length(&self) -> u32 {
         match self {
             Self::Inline(bytes) => bytes.len() as u32,
@@ -147,7 +137,6 @@ impl Payload {
 /// A change that a primary asks each replica of its chain to prepare.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Mutation {
-    /// The chunk to change.
     pub handle: Handle,
     /// The state before. A server that lacks it fetches it from its holders.
     pub base: Chunk,
@@ -185,7 +174,6 @@ pub enum Fault {
     NoSource,
     /// The server's buffers are all taken, or the pushed bytes have expired.
     Busy,
-    /// The server's disk is full.
     Full,
     /// The request is out of bounds.
     Invalid,
@@ -195,7 +183,6 @@ pub enum Fault {
 
 impl Fault {
     /// Whether fetching the chunk from its holders would help.
-    #[must_use]
     pub fn needs_copy(&self) -> bool {
         matches!(self, Self::Stale | Self::Damaged)
     }
@@ -216,7 +203,6 @@ impl fmt::Display for Fault {
     }
 }
 
-/// The reason why a write was not acknowledged.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum WriteError {
     /// The write does not fit at its [`Position`]. Nothing was written.
@@ -229,7 +215,6 @@ pub enum WriteError {
 
 impl WriteError {
     /// The server that the next chain should do without, if any is to blame.
-    #[must_use]
     pub fn culprit(&self) -> Option<NodeId> {
         match self {
             Self::Server(server, Fault::Io(_) | Fault::Full | Fault::NoSource) => Some(*server),

@@ -56,7 +56,6 @@ impl<W> Primary<W> {
         }
     }
 
-    /// Whether a round is under way.
     pub fn is_busy(&self) -> bool {
         matches!(self.phase, Phase::Busy { .. })
     }

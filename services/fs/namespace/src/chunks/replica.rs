@@ -150,7 +150,6 @@ impl<M: Medium> Replica<M> {
     }
 
     /// Whether one of the replica's two states is exactly `stamp`. The blocks are not checked.
-    #[must_use]
     pub fn has(&self, stamp: Stamp) -> bool {
         self.headers.iter().any(|header| header.stamp == stamp)
     }
@@ -166,7 +165,6 @@ impl<M: Medium> Replica<M> {
 
     /// The ranges of the medium that hold the state `stamp`: its header and its blocks. For fault
     /// injection.
-    #[must_use]
     pub fn places(&self, stamp: Stamp) -> Vec<Range<usize>> {
         let Some(side) = self.headers.iter().position(|header| header.stamp == stamp) else {
             return Vec::new();
@@ -182,14 +180,12 @@ impl<M: Medium> Replica<M> {
     }
 
     /// The stamps of the replica's two states, the older first.
-    #[must_use]
     pub fn stamps(&self) -> [Stamp; 2] {
         self.by_age().map(|header| header.stamp)
     }
 
     /// Whether the replica may be deleted, given that the master had no use for it when `horizon` was the newest
     /// version. A lease granted since may have brought it back.
-    #[must_use]
     pub fn is_garbage(&self, horizon: Version) -> bool {
         self.by_age()[1].stamp.version <= horizon
     }

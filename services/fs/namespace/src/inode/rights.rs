@@ -27,7 +27,6 @@ fn anywhere(_: InodeId) -> Path {
 
 impl Subject {
     /// The path to which a caller needs rights.
-    #[must_use]
     pub fn scope(&self) -> Path {
         self.scope_by(&anywhere)
     }
@@ -42,7 +41,6 @@ impl Subject {
 
 impl Name {
     /// The path to which a caller needs rights.
-    #[must_use]
     pub fn scope(&self) -> Path {
         self.scope_by(&anywhere)
     }
@@ -62,13 +60,11 @@ impl Name {
 
 impl Op {
     /// The rights that the caller needs. Without any, it must still be a valid user.
-    #[must_use]
     pub fn needs(&self) -> Vec<(Right, Path)> {
         self.needs_by(&anywhere)
     }
 
     /// Like `needs`, if the paths of inodes are known.
-    #[must_use]
     pub fn needs_by(&self, locate: Locate<'_>) -> Vec<(Right, Path)> {
         let writing = |path: Path| vec![(Right::Write, path)];
         let owning = |path: Path| vec![(Right::Read, path.clone()), (Right::Write, path)];
@@ -116,7 +112,6 @@ impl Op {
     }
 
     /// The path that the caller must also administer, because the operation changes a quota.
-    #[must_use]
     pub fn administers(&self, locate: Locate<'_>) -> Option<Path> {
         match self {
             Self::SetAttribute { subject, name, .. } if name == QUOTA => {
@@ -129,13 +124,11 @@ impl Op {
 
 impl InodeQuery {
     /// The path that the caller must be allowed to read; `None` if any valid user may ask.
-    #[must_use]
     pub fn subject(&self) -> Option<Path> {
         self.subject_by(&anywhere)
     }
 
     /// Like `subject`, if the paths of inodes are known.
-    #[must_use]
     pub fn subject_by(&self, locate: Locate<'_>) -> Option<Path> {
         match self {
             Self::Retired1

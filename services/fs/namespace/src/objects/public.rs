@@ -64,11 +64,8 @@ pub enum Action {
     List,
     /// Stores an object, at once or in parts.
     Put,
-    /// Deletes an object.
     Delete,
-    /// Aborts an upload.
     Abort,
-    /// Lists the parts of an upload.
     ListParts,
     /// Lists the uploads with a prefix.
     ListUploads,

@@ -47,7 +47,6 @@ impl Lock {
     }
 
     /// The lock of another holder among `locks` that stands in the way of this one.
-    #[must_use]
     pub fn conflict_in(&self, locks: &[Self]) -> Option<Self> {
         let excludes = |held: &&Self| {
             held.family == self.family
@@ -59,7 +58,6 @@ impl Lock {
     }
 
     /// The locks of a file after this one has replaced its holder's locks in its range.
-    #[must_use]
     pub fn applied_to(&self, locks: &[Self]) -> Vec<Self> {
         let mut result = Vec::with_capacity(locks.len() + 2);
         let mut new = *self;
@@ -239,7 +237,6 @@ impl Locks {
         }
     }
 
-    /// Drops the locks and delegations of a session.
     pub(crate) fn end_session(&mut self, session: SessionId) {
         for (file, locks) in &self.locks.clone() {
             if locks.iter().any(|lock| lock.session == session) {

@@ -16,7 +16,6 @@ use crate::InodeId;
 use crate::inode::InodeError;
 use crate::objects::Upload;
 
-/// The most uploads that have not ended.
 const MAX_UPLOADS: usize = 100_000;
 /// The bucket, key and id of an upload.
 pub(crate) type UploadName = (InodeId, String, u64);

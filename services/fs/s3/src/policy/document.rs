@@ -88,10 +88,8 @@ struct Comparison {
     others: Others,
 }
 
-/// The reason why a document is not accepted.
 #[derive(Debug)]
 pub(super) enum Refusal {
-    /// The document is no valid policy, for this reason.
     Malformed(String),
     /// The policy has this part, which synod cannot enforce.
     Unsupported(String),
@@ -109,7 +107,6 @@ fn refuse_others(others: &Others, noun: &str) -> Result<(), Refusal> {
     others.keys().next().map_or(Ok(()), |name| Err(refuse(format!("the {noun} {name}"))))
 }
 
-/// Checks that a text has no wildcard or variable.
 fn check_literal(text: &str) -> Result<(), Refusal> {
     if text.contains(['*', '?']) || text.contains("${") {
         return Err(refuse(format!("a variable, or a wildcard other than a final *, in {text:?}")));

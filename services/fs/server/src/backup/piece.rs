@@ -30,7 +30,6 @@ pub(super) fn is_plain(stat: &Stat) -> bool {
         && !stat.has_attributes
 }
 
-/// Whether the inode is a file with several names.
 pub(super) fn is_hard_linked(stat: &Stat) -> bool {
     stat.links > 1 && !stat.status.is_directory()
 }

@@ -45,7 +45,6 @@ impl Tree<'_> {
         }
     }
 
-    /// A page of a directory's entries.
     pub(super) async fn list(self, id: InodeId, after: &str) -> Done<Vec<(String, Stat)>> {
         match self.query_inode(InodeQuery::Entries(id.into(), after.into())).await? {
             InodeAnswer::Entries((_, page)) => Ok(page),

@@ -54,7 +54,6 @@ enum Call {
     Close,
 }
 
-/// The views of one node.
 struct Views {
     master: Arc<Master>,
     /// Each state, with the time of its last use.
@@ -133,7 +132,6 @@ impl Views {
     }
 }
 
-/// The client's handle of a view.
 pub(super) struct View {
     remote: Remote,
     renewals: JoinHandle<()>,

@@ -37,7 +37,6 @@ use crate::founding::Provenance;
 use crate::owner::Owner;
 use crate::server::Node;
 
-/// Timeout for one member's greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 
 async fn blocking<T: Send + 'static>(
@@ -50,7 +49,6 @@ async fn blocking<T: Send + 'static>(
     })
 }
 
-/// The failure of one attempt to join.
 pub(super) enum JoinError {
     /// A retry would fail too.
     Rejected(String),
@@ -72,7 +70,6 @@ fn no_cluster(why: impl std::fmt::Display) -> JoinError {
     JoinError::NotYet(format!("waiting for the cluster: {why}"))
 }
 
-/// The facts from a member's greeting.
 #[derive(Clone, Copy)]
 pub(super) struct Greeting {
     pub(super) cluster: ClusterId,

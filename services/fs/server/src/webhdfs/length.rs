@@ -11,7 +11,6 @@ use crate::webhdfs::snapshots::check_outside_snapshots;
 use crate::webhdfs::tree::boolean;
 use crate::webhdfs::{Call, Exception, Reply, empty};
 
-/// A file that `CONCAT` has locked.
 struct LockedSource {
     path: Path,
     file: File,

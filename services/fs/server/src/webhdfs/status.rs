@@ -19,7 +19,6 @@ struct Entry {
     /// The name within the listed directory; empty for the path itself.
     name: String,
     status: Status,
-    /// The target, if the entry is a symbolic link.
     target: Option<String>,
 }
 

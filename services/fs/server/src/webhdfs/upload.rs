@@ -28,7 +28,6 @@ const WHOLE_TIME: Duration = Duration::from_millis(50);
 const CREATE_FLAGS: [&str; 6] =
     ["CREATE", "OVERWRITE", "APPEND", "SYNC_BLOCK", "SHOULD_REPLICATE", "IGNORE_CLIENT_LOCALITY"];
 
-/// The parameters of a new file.
 pub(crate) struct Creation {
     access: Access,
     layout: Layout,

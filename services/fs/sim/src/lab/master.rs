@@ -42,7 +42,6 @@ impl LoneMaster {
         }
     }
 
-    /// The chunk servers that the master considers up.
     pub(super) fn live_servers(&self) -> Vec<NodeId> {
         let Ok(Answer::Servers(all)) = self.state().read(&Query::Servers) else {
             unreachable!("every node lists the servers")

@@ -9,7 +9,6 @@ use synod_cli::absent::AbsentArgs;
 use synod_cli::access::AccessArgs;
 use synod_io::duration;
 
-/// The default port of members.
 pub(crate) const PORT: u16 = 7460;
 
 /// The command line of `synod gossip`.

@@ -5,7 +5,6 @@ use synod_cli::LogFormat;
 use synod_cli::exit::{Exit, Result};
 use synod_service::commands::{Commands, Heading, Run};
 
-/// The service's part of the command line.
 pub static COMMANDS: Commands = Commands::of::<Command>(&[Heading::Standalone.at(20, "gossip")]);
 
 #[derive(Subcommand, Debug)]

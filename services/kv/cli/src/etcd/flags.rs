@@ -24,7 +24,6 @@ const DURATION: &str = "a duration such as 30m";
 const CHECKED: [&str; 4] =
     ["wal-dir", "v2-deprecation", "enable-lease-checkpoint", "enable-lease-checkpoint-persist"];
 
-/// The given flags, with their warnings and refusals.
 #[derive(Debug, Default)]
 pub(super) struct Flags {
     /// Each flag by its name, with the way in which it was given, and its value.

@@ -28,7 +28,6 @@ pub(super) use super::tls::for_peers as peer_tls;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct Network {
-    /// The URLs advertised to clients.
     pub(super) advertised: Vec<Url>,
     pub(super) admission: Admission,
     listeners: Vec<Listener>,

@@ -25,7 +25,6 @@ pub struct Restore<'a> {
     pub founders: Founders<'a>,
     /// Number of revisions to skip, so that none is used twice.
     pub bump_revision: Option<u64>,
-    /// Whether the output is JSON.
     pub json: bool,
 }
 

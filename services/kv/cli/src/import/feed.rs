@@ -23,7 +23,6 @@ const FULL_BATCH_EVENTS: usize = 4_096;
 /// Upper bound on the encoded size of a change and its lease, without key and value.
 const CHANGE_OVERHEAD_BYTES: usize = 32;
 
-/// The reason why a feed has ended.
 pub(super) enum Break {
     /// etcd did not answer, or refused.
     Source(Status),
@@ -52,7 +51,6 @@ impl Break {
         }
     }
 
-    /// Whether the import has ended.
     pub(super) fn is_end(&self) -> bool {
         // A switch that enables authentication also takes this command's rights.
         matches!(self, Self::Store(error)

@@ -25,7 +25,6 @@ use super::{Loader, close_keys, record, step};
 
 /// Interval at which an idle follower checks both clusters, and a failed one connects again.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval between reports of progress.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// Time for which etcd must get no put before the switch.
 const QUIET_TIME: Duration = Duration::from_secs(2);

@@ -21,7 +21,6 @@ pub(super) struct Users<'a> {
     source: &'a Source<'a>,
     kv: &'a KvClient,
     target: Client,
-    /// The number of users that were copied.
     count: usize,
     /// Whether etcd has authentication. It is known after the copy.
     pub(super) are_required: bool,

@@ -125,7 +125,6 @@ fn drive(
     driven.map_err(failure)
 }
 
-/// The servers that a benchmark sends requests to.
 fn servers(target: &Target) -> Servers {
     let nodes = synod_kit::bench::servers(target);
     Servers { nodes, options: target.options.clone() }

@@ -4,11 +4,9 @@ use synod_kit::torture::{Driver, NextRound, Outcome, Pending, Result, Subject};
 
 use super::torture::{Kv, LeasePlan};
 
-/// The subject of `synod torture kv`.
 pub(super) static TORTURE: Subject =
     Subject::new("kv", "The key-value store", || Box::new(Run { uses_etcd: false }));
 
-/// The subject of `synod torture etcd`.
 pub(super) static ETCD_TORTURE: Subject = Subject {
     tenant: Some(&super::tenant::TENANT),
     ..Subject::new(

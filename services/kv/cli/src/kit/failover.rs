@@ -19,10 +19,8 @@ use super::Servers;
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The settings of a failover benchmark.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The prefix of the written keys.
     pub prefix: String,
     /// Number of times to kill the leader.
     pub rounds: u32,

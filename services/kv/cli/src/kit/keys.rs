@@ -8,16 +8,13 @@ use synod_sim::Rng;
 /// The key of rank n is drawn in proportion to n^-0.99, as in the YCSB benchmarks.
 const EXPONENT: f64 = 0.99;
 
-/// The distribution from which keys are drawn.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Distribution {
-    /// All keys are equally likely.
     Uniform,
     /// Few very often, most rarely: Zipf's law, exponent 0.99.
     Zipf,
 }
 
-/// A set of keys and their distribution.
 #[derive(Clone, Debug)]
 pub struct Keys {
     pub prefix: Arc<str>,
@@ -44,7 +41,6 @@ impl Keys {
         Self { prefix: prefix().into(), count, shares: shares.into() }
     }
 
-    /// Number of keys.
     pub fn count(&self) -> u64 {
         self.count
     }

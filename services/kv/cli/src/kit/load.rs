@@ -39,14 +39,12 @@ impl Kv {
 
     /// Runs the load until the time is over or `stop` is set. Returns the results and the measured
     /// time.
-    /// Fails if a connection cannot be made.
     pub fn drive(&self, plan: &Plan, servers: &Servers, stop: &Stop) -> Result<(Tally, Duration)> {
         let workload = Self { options: servers.options.clone(), ..self.clone() };
         drive(plan, &Arc::new(workload), &servers.nodes, stop)
     }
 
     /// Puts every key once, so that reads find a value. Calls `written` after each put.
-    /// Fails if a put fails.
     pub async fn fill(
         &self,
         servers: &Servers,

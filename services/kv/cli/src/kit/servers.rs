@@ -4,18 +4,14 @@ use synod_client::{KvClient, Options};
 use synod_harness::workload::Server;
 use synod_kit::bench::{Error, Result};
 
-/// A running cluster.
 #[derive(Clone, Debug)]
 pub struct Servers {
-    /// The servers' addresses.
     pub nodes: Vec<Server>,
-    /// Client options for the servers.
     pub options: Options,
 }
 
 impl Servers {
     /// Connects a new client.
-    /// Fails if no server answers.
     pub async fn connect(&self) -> Result<KvClient> {
         let kv = KvClient::connect(self.addresses(), self.options.clone()).await;
         kv.map_err(|error| Error::Unreachable(error.to_string()))

@@ -34,9 +34,7 @@ const TIMEOUTS_MS: [u64; 3] = [500, 1_500, 5_000];
 /// Timeout of the client that does the final reads.
 const FINAL_TIMEOUT_MS: u64 = 10_000;
 
-/// The key-value workload of one round.
 pub(crate) struct Kv {
-    /// The prefix of all keys.
     prefix: String,
     keys: u64,
     options: Options,
@@ -49,7 +47,6 @@ pub(crate) struct Kv {
     lease_clients: Mutex<Option<LeaseClients>>,
 }
 
-/// The settings of the clients that use leases.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct LeasePlan {
     /// Whether the clients use the etcd API instead of synod's protocol.
@@ -59,7 +56,6 @@ pub(crate) struct LeasePlan {
     pub(crate) seed: u64,
 }
 
-/// The state of one client.
 pub(crate) struct Client {
     number: u64,
     /// Number of calls made.
@@ -321,7 +317,6 @@ fn addresses(servers: &[Server]) -> Vec<String> {
     servers.iter().map(|server| server.client.clone()).collect()
 }
 
-/// Whether `key` names a pair.
 fn is_pair(key: &Bytes) -> bool {
     key.ends_with(b"/")
 }

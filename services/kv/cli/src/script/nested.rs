@@ -12,8 +12,6 @@ use super::{Mistake, Section, Word, action, compare, words};
 /// - In a branch, `if` starts a nested transaction, and `end` ends it.
 /// - `put` takes `--lease ID`, and `get` takes `--revision N`.
 /// - `KEY lease = ID` compares the lease of a key.
-///
-/// Fails with [`Mistake`] if the syntax is invalid.
 pub(crate) fn parse_nested(text: &str) -> Result<Txn, Mistake> {
     let mut parser = Parser::default();
     for (text, line) in text.lines().zip(1..) {
@@ -28,7 +26,6 @@ pub(crate) fn parse_nested(text: &str) -> Result<Txn, Mistake> {
 }
 
 /// Parses a lease id in hexadecimal, the form that `synod kv lease` and `etcdctl` print.
-/// The error is a message for the user.
 pub(crate) fn parse_lease(text: &str) -> Result<LeaseId, String> {
     let id = u64::from_str_radix(text, 16).map(u64::cast_signed);
     id.map_err(|_| format!("`{text}` is not a lease id, which has up to 16 hexadecimal digits"))

@@ -155,7 +155,6 @@ impl History {
 }
 
 impl Chunk {
-    /// The number of events up to `revision`.
     fn events_up_to(&self, revision: Revision) -> usize {
         self.events.partition_point(|event| event.revision() <= revision)
     }

@@ -14,7 +14,6 @@ use crate::message::Revision;
 use crate::mvcc::{Change, Checksum, Error, Following, KeyValue, LeaseId, Output, SWITCH_GAP};
 
 impl Keys {
-    /// Whether an import follows its source.
     #[inline]
     pub(crate) fn is_following(&self) -> bool {
         self.staged.as_ref().is_some_and(|staged| self.followed(staged.id).is_ok())

@@ -124,7 +124,6 @@ impl<V: Clone> Branch<V> {
     }
 }
 
-/// The number of entries in and below `nodes`.
 pub(super) fn total_of<V>(nodes: &[Arc<Node<V>>]) -> usize {
     nodes.iter().map(|node| node.total()).sum()
 }

@@ -12,7 +12,6 @@ use synod_rights::Rights;
 use tokio::time::timeout;
 
 const NAME: &str = "auth-enabled";
-/// Interval between the attempts to update the file.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reads the file in the node's directory. The returned future keeps it up to date.

@@ -27,7 +27,6 @@ const MAX_DEPTH: usize = 64;
 /// Receives a key and its value. The error describes the damage.
 pub(super) type Visitor<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), ErrorMessage>;
 
-/// An open database.
 pub(super) struct Bolt {
     pub(super) path: PathBuf,
     file: File,

@@ -19,16 +19,13 @@ const REMOVE: i32 = 1;
 const UPDATE: i32 = 2;
 const ADD_LEARNER: i32 = 3;
 
-/// A member of etcd.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Member {
     /// The member's name. It may be empty.
     pub name: String,
-    /// The URLs at which other members reach it.
     #[serde(rename = "peerURLs")]
     pub peer_urls: Vec<String>,
-    /// Whether the member has no vote.
     #[serde(rename = "isLearner")]
     pub is_learner: bool,
     /// In a change: whether it promotes a learner.

@@ -16,7 +16,6 @@ pub(super) fn decode<M: Message + Default>(bytes: &[u8], what: &str) -> Result<M
     M::decode(bytes).map_err(|_| message!("{what} cannot be decoded"))
 }
 
-/// A record of the write-ahead log.
 #[derive(Message)]
 pub(super) struct Record {
     #[prost(int64, tag = 1)]
@@ -81,7 +80,6 @@ pub(super) struct ConfChange {
     pub(super) context: Vec<u8>,
 }
 
-/// The contents of a `.snap` file.
 #[derive(Message)]
 pub(super) struct SnapFile {
     #[prost(uint32, tag = 1)]
@@ -136,7 +134,6 @@ pub(super) struct Sender {
     pub(super) auth_revision: u64,
 }
 
-/// A request in the log.
 #[derive(Message)]
 pub(super) struct Request {
     #[prost(message, tag = 100)]

@@ -15,7 +15,6 @@ use crate::call::Call;
 use crate::http2::{self, Fields, RequestBody, ResponsePiece, put_field};
 use crate::listeners::Offer;
 
-/// The response to one request.
 pub(crate) enum Response {
     Starting(BoxFuture<'static, axum::response::Response>),
     Sending(Body),

@@ -49,7 +49,6 @@ struct Objects {
     body: Body,
     /// Bytes that were received and not scanned yet.
     chunk: Bytes,
-    /// Maximum size of an encoded message.
     max_bytes: usize,
     peer: Arc<Peer>,
 }

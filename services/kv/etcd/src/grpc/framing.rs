@@ -43,7 +43,6 @@ pub(crate) fn decode<M: prost::Message + Default>(bytes: Bytes) -> Result<M, Sta
 pub(crate) struct Deframer {
     /// The limit on a message, both as it is sent and after decompression.
     max_bytes: usize,
-    /// Whether messages may be compressed with gzip.
     pub(crate) takes_gzip: bool,
     /// The start of a message that spans several chunks.
     partial: BytesMut,

@@ -66,7 +66,6 @@ fn with_failure(mut block: Vec<u8>, Status { code, message }: &Status) -> Bytes 
     block.into()
 }
 
-/// The outcome of a call, if these headers contain it.
 pub(crate) fn outcome(headers: &HeaderMap) -> Option<Result<(), Status>> {
     let code = match headers.get(STATUS)?.to_str().ok()?.parse().ok()? {
         0 => return Some(Ok(())),

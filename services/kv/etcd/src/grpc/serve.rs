@@ -22,7 +22,6 @@ use crate::{Code, Status};
 const DEADLINE_EXCEEDED: Status =
     Status::constant(Code::DeadlineExceeded, "context deadline exceeded");
 
-/// Whether a request is a gRPC call.
 pub(crate) fn is_grpc(head: &Fields) -> bool {
     head.get("content-type").is_some_and(|value| value.starts_with(b"application/grpc"))
 }
@@ -114,7 +113,6 @@ impl http2::Response for Response {
     }
 }
 
-/// The request messages of a call.
 struct Requests {
     body: RequestBody,
     deframer: Deframer,

@@ -138,7 +138,6 @@ impl Wake for Inbox {
     }
 }
 
-/// The body of a request.
 pub(crate) struct RequestBody(Arc<Inbox>);
 
 impl RequestBody {

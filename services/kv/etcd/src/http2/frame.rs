@@ -50,7 +50,6 @@ impl Setting {
     pub(super) const MAX_HEADER_LIST_SIZE: Self = Self(6);
 }
 
-/// The reason why a stream or a connection ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ErrorCode {
     NoError = 0,

@@ -66,7 +66,6 @@ impl Fields {
     }
 }
 
-/// Decodes the headers of one connection.
 pub(super) struct Decoder {
     /// The dynamic table, newest first: a name with its value, and the length of the name.
     table: VecDeque<(Box<[u8]>, usize)>,

@@ -42,7 +42,6 @@ impl Pinger {
         Self { keepalive, timer, last_input: Instant::now(), awaits_answer: false }
     }
 
-    /// Records that the client has sent something.
     pub(super) fn received(&mut self) {
         // A busy connection leaves its timer alone until that fires.
         self.last_input = Instant::now();

@@ -36,7 +36,6 @@ pub(super) fn request(head: &Fields) -> Result<Option<u64>, ErrorCode> {
     Ok(length)
 }
 
-/// Checks the trailers of a request.
 pub(super) fn trailers(fields: &Fields) -> Result<(), ErrorCode> {
     fields.iter().try_for_each(|(name, value)| regular(name, value))
 }

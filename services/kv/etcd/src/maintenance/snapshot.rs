@@ -46,7 +46,6 @@ pub(crate) const CHECKSUM_BYTES: u64 = 32;
 const EMPTY_BUCKETS: [&str; 7] =
     ["alarm", "auth", "authRoles", "authUsers", "cluster", "members", "members_removed"];
 
-/// The means to take backups of a node.
 pub(crate) struct Backups {
     pub(super) sources: Sources,
     /// Limits the snapshots that are being sent.
@@ -121,7 +120,6 @@ async fn freshness(api: &Api) -> Freshness {
     Freshness::Applied
 }
 
-/// The contents of the database.
 struct Database {
     /// The keys by the revision of their last change, and the leases in the order of their bucket.
     listing: Listing,

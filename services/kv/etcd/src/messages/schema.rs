@@ -2,19 +2,15 @@
 
 /// A protobuf message of the API.
 pub trait Message: prost::Message + Default + 'static {
-    /// The fields of the message.
     fn schema() -> &'static Schema;
 }
 
 /// The request of a method.
 pub trait Rpc: Message {
-    /// The method's gRPC path.
     const PATH: &'static str;
-    /// The method's response.
     type Response: Message;
 }
 
-/// The fields of a message.
 #[derive(Debug)]
 pub struct Schema {
     pub(super) fields: &'static [Field],
@@ -28,20 +24,16 @@ impl Schema {
     }
 }
 
-/// One field of a message.
 #[derive(Debug)]
 pub struct Field {
     /// The name in the `.proto` file, which the gateway also uses in JSON.
     pub name: &'static str,
     /// The field number.
     pub tag: u32,
-    /// The type of a value.
     pub kind: Kind,
-    /// The number of values.
     pub cardinality: Cardinality,
 }
 
-/// The protobuf type of a field.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
     Bool,
@@ -55,7 +47,6 @@ pub enum Kind {
     Message(fn() -> &'static Schema),
 }
 
-/// The number of values of a field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cardinality {
     /// A single value, omitted if it is the default.
@@ -173,7 +164,6 @@ macro_rules! enumerations {
         impl $enumeration {
             const NAMES: &[&str] = &[$($name),*];
 
-            /// The variant with this number, if there is one.
             pub fn of(number: i32) -> Option<Self> {
                 [$(Self::$variant),*].get(usize::try_from(number).ok()?).copied()
             }
@@ -181,7 +171,6 @@ macro_rules! enumerations {
     )* };
 }
 
-/// Declares the methods of a service.
 macro_rules! service {
     ($service:literal { $($method:ident($request:ident) -> $response:ident;)* }) => { $(
         impl $crate::messages::Rpc for $request {

@@ -40,7 +40,6 @@ pub(crate) fn count_sent(bytes: usize) {
     SENT_BYTES.fetch_add(bytes as u64, Relaxed);
 }
 
-/// The counters of one method.
 #[derive(Default)]
 pub(crate) struct Counters {
     started: AtomicU64,
@@ -107,7 +106,6 @@ impl Drop for Counted {
     }
 }
 
-/// Exports the counters of all methods.
 #[derive(Debug)]
 pub(super) struct Calls;
 

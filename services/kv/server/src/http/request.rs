@@ -249,7 +249,6 @@ impl Tag {
 }
 
 impl Conditions {
-    /// The conditions as comparisons of a transaction.
     pub(super) fn compares(&self, key: &Bytes) -> Vec<Compare> {
         let compare = |(relation, revision)| Compare {
             keys: Span::One(key.clone()),

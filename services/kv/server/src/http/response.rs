@@ -15,7 +15,6 @@ use synod_http::{Denial, refuse};
 use synod_kv_core::message::{Entry, Revision};
 use synod_kv_core::mvcc::{LeaseId, NO_LEASE};
 
-/// A request that failed.
 #[derive(Debug)]
 pub(super) struct Refusal {
     code: StatusCode,

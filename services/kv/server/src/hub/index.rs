@@ -8,7 +8,6 @@ use synod_kv_core::message::{Event, Span};
 use super::Revisions;
 use super::intervals::{End, Interval, Intervals};
 
-/// Watches of type `W`, grouped by their keys.
 pub(super) struct Index<W> {
     keys: BTreeMap<Bytes, BTreeSet<W>>,
     ranges: Intervals<Bytes, BTreeSet<W>>,

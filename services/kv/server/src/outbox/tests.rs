@@ -1,10 +1,9 @@
 //! Tests of the outbox, without sockets.
 
-
 use bytes::BytesMut;
 use prometheus_client::metrics::gauge::Gauge;
 use synod_client::wire::FromServer;
-use synod_engine::{SmallMap, NodeId};
+use synod_engine::{NodeId, SmallMap};
 use synod_kv_core::message::{Entry, Query};
 use synod_kv_core::wire::Outcome as WireOutcome;
 

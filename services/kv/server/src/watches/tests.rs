@@ -92,7 +92,6 @@ fn one(key: &'static str, from: Revision) -> Watch {
     Watch { keys: Span::One(key.into()), ..all(Some(from)) }
 }
 
-/// The messages that a client has received.
 #[derive(Default)]
 struct Received {
     begun: BTreeMap<u64, Revision>,
@@ -135,7 +134,6 @@ impl Received {
     }
 }
 
-/// Delivers events until `watches` has none pending.
 fn drain(watches: &mut Watches, received: &mut Received) {
     let mut out = Vec::new();
     loop {

@@ -30,7 +30,6 @@ use synod_client::{KvClient, Options};
 /// A server's reaction to the next write or read.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Act {
-    /// Executes the request and replies.
     Answer,
     /// Executes the request, then breaks the connection.
     LoseAnswer,
@@ -38,9 +37,7 @@ pub(crate) enum Act {
     LoseRequest,
     /// Breaks the connection, and welcomes no other.
     Crash,
-    /// Does nothing.
     Silence,
-    /// Responds with this refusal.
     Refuse(Refusal),
     /// Points at another server.
     Redirect(String),
@@ -90,7 +87,6 @@ impl World {
     }
 }
 
-/// One server.
 #[derive(Clone)]
 pub(crate) struct Fake {
     pub(crate) address: String,
@@ -108,13 +104,11 @@ struct Script {
     no_session: Option<Refusal>,
     /// Number of watch events after which a connection breaks.
     max_events: Option<usize>,
-    /// The version that it speaks.
     version: Version,
     /// The advertised member addresses.
     members: Vec<String>,
     /// The advertised leader; the server itself if `None`.
     leader: Option<Leader>,
-    /// Whether it knows a leader.
     is_led: bool,
     /// The reason for which the server refuses new connections.
     goodbye: Option<Goodbye>,
@@ -217,7 +211,6 @@ impl Fake {
         self.script.lock().unwrap().is_led = false;
     }
 
-    /// Turns clients away from now on.
     pub(crate) fn turns_away(&self, goodbye: Goodbye) {
         self.script.lock().unwrap().goodbye = Some(goodbye);
     }
@@ -231,7 +224,6 @@ impl Fake {
         self.turns_away(Goodbye::Denied { reason: why.into(), is_lasting });
     }
 
-    /// Sets whether new connections get no welcome.
     pub(crate) fn is_mute(&self, is_mute: bool) {
         self.script.lock().unwrap().is_mute = is_mute;
     }

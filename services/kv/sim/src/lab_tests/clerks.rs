@@ -72,7 +72,6 @@ struct Busy {
     operation: Option<usize>,
 }
 
-/// The key of a clerk.
 pub(super) fn key_of(clerk: usize) -> Bytes {
     Bytes::from(format!("k{clerk}"))
 }
@@ -93,7 +92,6 @@ impl Clerks {
         self.0.borrow().clerks.len()
     }
 
-    /// Queues a call for a clerk.
     pub(super) fn ask(&self, clerk: usize, input: Input) {
         let clerk = &mut self.0.borrow_mut().clerks[clerk];
         clerk.answer = None;

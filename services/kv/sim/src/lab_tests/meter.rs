@@ -3,10 +3,8 @@
 use serde::Serialize;
 use synod_engine::{Effect, Engine, Invariants, NodeId, Sometimes, Stepped, To, Violation};
 
-/// Totals of sent messages.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct Sent {
-    /// Messages that left for another node.
     pub(super) messages: u64,
     /// Encoded size of those messages.
     pub(super) bytes: u64,

@@ -2,7 +2,6 @@
 
 use synod_sim::{Mix, Odds, Span};
 
-/// The behaviour of the network.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Network {
     /// All arrive after a moment, in order.

@@ -14,17 +14,14 @@ use synod_sim::{ClientId, Mix, Plan, Report, Sim, Verdict, Workload};
 
 use super::meter::{Metered, Sent};
 
-/// The operations of a scenario on the cluster.
 pub(super) trait Nodes {
     fn now(&self) -> Duration;
     fn run_for(&mut self, time: Duration);
     /// Whether everything held so far.
     fn verdict(&self) -> &Verdict;
-    /// The status of a node, if it is up.
     fn status(&self, node: NodeId) -> Option<Status>;
     /// The last entry that a node's service has applied; none if it is down.
     fn applied(&self, node: NodeId) -> Index;
-    /// Asks a node to replicate a command.
     fn propose(&mut self, node: NodeId, command: Bytes);
     fn crash(&mut self, node: NodeId);
     fn restart(&mut self, node: NodeId);
@@ -34,7 +31,6 @@ pub(super) trait Nodes {
     fn isolate(&mut self, nodes: &[NodeId]);
     /// Switches to this fault mix.
     fn remix(&mut self, mix: &Mix);
-    /// Totals of the messages sent so far.
     fn sent(&self) -> Sent;
     /// Bytes of the log that a node has on its disk.
     fn log_bytes(&self, node: NodeId) -> usize;

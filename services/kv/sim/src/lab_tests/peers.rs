@@ -30,12 +30,10 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 /// Time limit for an election.
 pub(super) const ELECTION: Duration = Duration::from_secs(1);
 
-/// The cluster of a scenario.
 pub(super) struct Peers {
     pub(super) engine: EngineName,
     pub(super) nodes: Box<dyn Nodes>,
     pub(super) all: Vec<NodeId>,
-    /// The scenario's random number generator.
     pub(super) rng: Rng,
     ledger: Rc<RefCell<Ledger>>,
     cut: SmallSet<NodeId>,
@@ -251,7 +249,6 @@ impl Peers {
         self.ledger.borrow().commands().len()
     }
 
-    /// Whether this command was applied by anybody.
     pub(super) fn was_applied(&self, command: &Bytes) -> bool {
         self.ledger.borrow().commands().contains(command)
     }

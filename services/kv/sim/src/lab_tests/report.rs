@@ -11,7 +11,6 @@ use super::Scenario;
 
 /// The results of runs on one log.
 pub struct Batch {
-    /// The log.
     pub engine: EngineName,
     /// The results. Each mix name is the name of a scenario.
     pub summary: Summary,
@@ -57,7 +56,6 @@ pub fn failures(batches: &[Batch]) -> impl Iterator<Item = (EngineName, &Report)
     })
 }
 
-/// The results as JSON.
 pub fn as_json(batches: &[Batch]) -> Value {
     let engines = batches.iter().map(|Batch { engine, summary }| {
         let scenarios = summary.mixes.iter().map(|(name, tally)| {

@@ -6,7 +6,6 @@ use super::peers::{Peers, must};
 /// Maximum log size when a snapshot is due every ten entries.
 const MOST_LOG_BYTES: usize = 2_000;
 
-/// The fault applied to one node while the others continue.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Trouble {
     None,

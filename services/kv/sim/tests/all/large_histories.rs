@@ -12,7 +12,6 @@ use synod_kv_core::message::{Answer, Command, Expect, Op, Query, Response, Sessi
 
 type History = Vec<Operation<Input, Output>>;
 
-/// The settings of the clients and of the recording.
 #[derive(Clone, Copy)]
 struct Load {
     operations: u64,
@@ -20,7 +19,6 @@ struct Load {
     keys: u64,
     /// Of a million operations, those whose fate is never known; half of them take effect.
     unknown_per_million: u32,
-    /// Whether responses include revisions.
     revisions: bool,
 }
 

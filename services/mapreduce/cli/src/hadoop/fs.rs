@@ -98,7 +98,6 @@ impl Shell<'_> {
         self.flags.contains(&flag)
     }
 
-    /// Prints the error of one path, if there is one.
     fn report<T>(&mut self, name: &str, result: io::Result<T>) -> Option<T> {
         if let Err(error) = &result {
             write_note(format_args!("{}: `{name}': {error}", self.command));
@@ -342,7 +341,6 @@ fn matches(name: &Name) -> io::Result<Vec<Entry>> {
     if entries.is_empty() { Err(store::not_found()) } else { Ok(entries) }
 }
 
-/// Whether `path` is `folder` or below it.
 fn is_within(path: &Path, folder: &Path) -> bool {
     let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.into());
     absolute(path).starts_with(absolute(folder))

@@ -38,7 +38,6 @@ impl Name {
     }
 }
 
-/// The resolver of names.
 pub(super) struct Paths {
     /// Whether names without a scheme are in synod's file system.
     is_remote: bool,

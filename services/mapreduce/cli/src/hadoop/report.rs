@@ -23,7 +23,6 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// The log, if this process was called as Hadoop.
     pub(crate) fn if_enabled() -> Option<Self> {
         IS_ENABLED.load(Ordering::Relaxed).then_some(Self { percents: None })
     }

@@ -5,7 +5,6 @@ use synod_kit::torture::{Driver, NextRound, Outcome, Pending, Result, Subject};
 
 use super::torture::Jobs;
 
-/// The subject of `synod torture job`.
 pub(super) static TORTURE: Subject = Subject {
     runs_on_nodes: false,
     can_attach: false,

@@ -38,11 +38,9 @@ const REDUCE: &str = r#"sleep 0.2; awk 'NR > 1 && $1 != key { print key, n, sum;
 /// The arguments of each job, besides its programs. The input makes about ten map tasks.
 const ARGUMENTS: &str = "--input input --output output --workers 3 --reduces 3 --split 2K";
 
-/// The MapReduce workload of one round.
 pub(crate) struct Jobs {
     /// The program, in the directory that has a subdirectory for each job.
     program: Program,
-    /// Number of jobs started.
     started: AtomicU64,
     /// The unfinished jobs, by number.
     running: Mutex<BTreeMap<u64, Job>>,

@@ -116,7 +116,6 @@ impl Dispatcher {
         }
     }
 
-    /// Removes and returns the changes since the last call.
     pub(super) fn take_changes(&mut self) -> Vec<(JobId, u32, Change)> {
         for (id, job) in &mut self.jobs {
             let run = job.run;

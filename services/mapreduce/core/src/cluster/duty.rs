@@ -39,18 +39,14 @@ pub enum DutyInput {
     },
     /// The report of a worker.
     Report {
-        /// The worker's state.
         report: Report,
-        /// Whether the worker isolates programs.
         is_isolating: bool,
     },
     /// A worker has stopped for good.
     Left(WorkerId),
-    /// The nodes that are being drained.
     Draining(SmallSet<NodeId>),
 }
 
-/// The leader's duties.
 pub struct Duty {
     /// `None` until [`DutyInput::Start`].
     dispatcher: Option<Dispatcher>,

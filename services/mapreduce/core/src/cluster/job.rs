@@ -31,7 +31,6 @@ impl fmt::Display for JobId {
 /// A job as its submitter describes it. The programs and the plan are in the job's folder.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Submission {
-    /// A short description.
     pub what: String,
     /// The job's places in the file system. The folder also identifies a repeated submission.
     pub paths: Paths,
@@ -39,7 +38,6 @@ pub struct Submission {
     pub output: Option<String>,
     /// The input of each map task.
     pub splits: Vec<Split>,
-    /// Number of reduce tasks.
     pub reduces: u32,
     /// The job fails when one task has failed this often.
     pub max_attempts: u32,
@@ -49,7 +47,6 @@ pub struct Submission {
     pub max_running: Option<u32>,
 }
 
-/// The places of a job in the file system.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Paths {
     /// The directory with the job's bundle and temporary files, which is removed after the job.
@@ -91,17 +88,14 @@ impl Split {
     }
 }
 
-/// The stage of a job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Stage {
     /// Tasks run or wait, or the result is being published.
     Running,
-    /// The result is complete.
     Done,
     /// The job failed. It can be resumed until it is released.
     Failed,
-    /// A user cancelled the job.
     Cancelled,
 }
 
@@ -132,7 +126,6 @@ pub(super) enum Change {
     Cleaned,
 }
 
-/// The totals of a job.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Totals {
     pub(super) maps: Tally,
@@ -159,7 +152,6 @@ pub(super) struct Job {
     /// Number of times that the job was resumed. Changes for an earlier run are ignored.
     pub(super) run: u32,
     pub(super) stage: Stage,
-    /// The reason why the job failed.
     pub(super) why: Option<String>,
     /// `None` once the job is released. Only `totals` then remain.
     pub(super) live: Option<Live>,

@@ -32,7 +32,6 @@ impl From<Holder> for WorkerId {
     }
 }
 
-/// The properties of a worker.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct WorkerInfo {
     pub id: WorkerId,
@@ -57,16 +56,13 @@ impl WorkerInfo {
 /// Identifies one execution of a step in a job.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum StepId {
-    /// An attempt of a task.
     Attempt(Attempt),
     /// A try to publish the result or to remove the job's folder.
     Finish(u64),
 }
 
-/// Identifies work in the cluster.
 pub type WorkId = (JobId, StepId);
 
-/// The state of work on a worker.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Activity {
     /// The work runs, with its progress in millionths.
@@ -78,7 +74,6 @@ pub enum Activity {
 /// Worker to leader: the worker's whole state. Sent at each change and each heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Report {
-    /// The worker's properties.
     pub info: WorkerInfo,
     /// All work that the worker was given and has not dropped.
     pub work: BTreeMap<WorkId, Activity>,
@@ -101,17 +96,13 @@ pub struct Orders {
     pub addresses: SmallMap<WorkerId, String>,
 }
 
-/// Work for a worker.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Assignment {
     pub id: WorkId,
-    /// The job's places in the file system.
     pub paths: Paths,
-    /// The rights of the job's submitter.
     pub grant: Arc<Grant>,
     /// Number of times that the job was resumed. Each run has its own bundle.
     pub run: u32,
-    /// The step to execute.
     pub step: Step,
 }
 
@@ -134,7 +125,6 @@ pub enum Step {
 /// Map outputs that a worker should fetch before the reduces begin.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Prefetch {
-    /// The job of the maps.
     pub job: JobId,
     /// The partitions whose home is this worker.
     pub partitions: Vec<u32>,

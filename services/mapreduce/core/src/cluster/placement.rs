@@ -129,7 +129,6 @@ impl Placement {
         }
     }
 
-    /// Removes and returns the changes since the last call.
     pub(super) fn take_changes(&mut self) -> Vec<Change> {
         self.changes.extend(self.scheduler.take_facts().into_iter().map(Change::Fact));
         core::mem::take(&mut self.changes)
@@ -139,7 +138,6 @@ impl Placement {
         self.records.entry(worker).or_default()
     }
 
-    /// Handles the end of an attempt.
     pub(super) fn on_end(
         &mut self,
         now: Instant,

@@ -33,18 +33,14 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// A user's command. Each can be repeated.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Command {
-    /// Starts a job.
     Submit {
-        /// The job.
         submission: Submission,
-        /// The submitter's rights.
         grant: Grant,
         /// The current time, in milliseconds since 1970.
         now_ms: u64,
     },
     /// Continues a failed job.
     Resume {
-        /// The job's id.
         job: JobId,
         /// The run that has failed.
         run: u32,
@@ -55,7 +51,6 @@ pub enum Command {
     },
     /// Cancels a job that is not done, and frees the files of any job.
     Cancel {
-        /// The job's id.
         job: JobId,
         /// The current time, in milliseconds since 1970.
         now_ms: u64,
@@ -67,8 +62,6 @@ pub enum Command {
 }
 
 impl Command {
-    /// The command as an entry of the log.
-    #[must_use]
     pub fn encoded(&self) -> Bytes {
         to_vec(self).into()
     }
@@ -95,13 +88,11 @@ pub struct Batch {
 pub enum Response {
     /// The command was applied to this job.
     Job(JobId),
-    /// The command changed nothing, for this reason.
     Refused(String),
     /// The command was the leader's.
     Internal,
 }
 
-/// A question about the jobs.
 #[derive(Clone, Copy, Debug)]
 pub enum Query {
     /// Asks whether the node keeps up.
@@ -110,27 +101,22 @@ pub enum Query {
     List,
     /// One job, or the latest.
     Job(Option<JobId>),
-    /// The logs of a job's attempts.
     Logs(JobId),
     /// The live workers.
     Workers,
 }
 
-/// The answer to a [`Query`].
 #[derive(Clone, Debug, Serialize)]
 #[serde(untagged)]
 pub enum Answer {
     /// Only the leader can answer.
     AskLeader,
-    /// The jobs that were asked for.
     Jobs(Vec<JobView>),
-    /// The logs of a job.
     Logs(Vec<AttemptLog>),
     /// The live workers.
     Workers(Vec<WorkerView>),
 }
 
-/// The contents of a snapshot.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Contents {
     pub(super) epoch: Epoch,
@@ -152,7 +138,6 @@ impl Jobs {
         Self { rules, contents: Contents::default() }
     }
 
-    /// Number of jobs in a stage.
     pub fn count(&self, stage: Stage) -> usize {
         self.contents.jobs.values().filter(|job| job.stage == stage).count()
     }
@@ -286,7 +271,6 @@ fn job_bytes(maps: usize, reduces: usize) -> usize {
 
 impl Submission {
     /// An estimate of the memory that the job takes on every node, until its files are released.
-    #[must_use]
     pub fn memory_bytes(&self) -> usize {
         job_bytes(self.splits.len(), self.reduces as usize)
     }

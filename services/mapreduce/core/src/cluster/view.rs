@@ -10,24 +10,18 @@ use super::job::{Job, Totals};
 use super::{JobId, Paths, Stage};
 use crate::{Counters, Tally};
 
-/// A job at one moment.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct JobView {
     pub id: JobId,
-    /// A short description.
     pub what: String,
     /// The submitter, if the cluster has users.
     pub user: Option<String>,
-    /// Whether the job runs, or how it ended.
     pub stage: Stage,
-    /// The reason why the job failed.
     pub why: Option<String>,
     /// Number of times that the job was resumed.
     pub run: u32,
-    /// The map tasks.
     pub maps: Tally,
-    /// The reduce tasks.
     pub reduces: Tally,
     /// Number of finished maps that ran on a host of their input.
     pub local_maps: u64,
@@ -42,31 +36,24 @@ pub struct JobView {
     pub elapsed_ms: u64,
     /// The output as the submitter named it.
     pub output: Option<String>,
-    /// The size of the result.
     pub output_bytes: u64,
-    /// The job's places in the file system.
     pub paths: Paths,
     /// Whether the job's folder is no longer needed.
     pub is_released: bool,
-    /// Whether the job's folder was removed.
     pub is_clean: bool,
 }
 
-/// A running attempt.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AttemptView {
     pub attempt: String,
     pub worker: String,
-    /// The attempt's progress, in percent.
     pub percent: u32,
-    /// The attempt's running time.
     pub elapsed_ms: u64,
     /// Whether the task has a backup attempt.
     pub is_slow: bool,
 }
 
-/// A failed attempt.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct FailureView {
@@ -86,11 +73,9 @@ pub struct WorkerView {
     pub node: Option<NodeId>,
     /// Maximum number of attempts at a time.
     pub slots: u32,
-    /// Number of running attempts.
     pub running: u32,
     /// Whether the worker's disk has no room for more output.
     pub is_full: bool,
-    /// Whether the worker's node is being drained.
     pub is_draining: bool,
     /// Whether programs run as users of their own. Otherwise they run as the worker's user.
     #[serde(default)]

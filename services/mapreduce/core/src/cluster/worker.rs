@@ -32,7 +32,6 @@ pub enum Effect {
     Discard(JobId),
 }
 
-/// The reason why a segment was not fetched.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FetchError {
     /// The holder is unreachable or does not have the segment.

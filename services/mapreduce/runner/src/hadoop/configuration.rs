@@ -49,23 +49,19 @@ pub struct Configuration {
 }
 
 impl Configuration {
-    /// Sets a value.
     pub fn set(&mut self, name: &str, value: &str) {
         self.settings.insert(names::current(name).into(), (name.into(), value.into()));
     }
 
-    /// The value of a setting.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.setting(name).map(|setting| setting.value)
     }
 
-    /// All names and values.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.settings.values().map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
     /// Adds the settings of a file in the format of `core-site.xml`.
-    /// Fails if the file is unreadable or has another format.
     pub fn read(&mut self, path: &Path) -> Result<(), String> {
         let invalid = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
         let text = std::fs::read_to_string(path).map_err(|error| invalid(&error))?;

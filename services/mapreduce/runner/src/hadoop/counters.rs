@@ -10,7 +10,6 @@ use synod_mapreduce_core::Counters;
 /// Ends the name of a counter whose total is below zero.
 pub const NEGATIVE: &str = " (negative)";
 
-/// Converts signed totals to counters.
 pub(crate) fn unsigned(totals: BTreeMap<String, i128>) -> Counters {
     let counters = totals.into_iter().map(|(name, total)| {
         let amount = u64::try_from(total.unsigned_abs()).unwrap_or(u64::MAX);

@@ -56,7 +56,6 @@ const RENAMED: &[(&str, &str)] = &[
     ("mapreduce.task.timeout", "mapred.task.timeout"),
 ];
 
-/// The current name of a setting.
 pub(super) fn current(name: &str) -> &str {
     RENAMED.iter().find(|(_, old)| *old == name).map_or(name, |(new, _)| new)
 }

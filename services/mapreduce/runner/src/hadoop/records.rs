@@ -51,7 +51,6 @@ impl Framing {
     }
 }
 
-/// A reader of records.
 pub(crate) struct Records<'a, R> {
     source: R,
     framing: &'a Framing,

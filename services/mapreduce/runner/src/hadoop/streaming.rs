@@ -12,7 +12,6 @@ use super::settings::Setting;
 use crate::input::Mode;
 use crate::input::pattern::Subfolders;
 
-/// Maximum number of map tasks that settings may ask for.
 pub(super) const MAX_MAPS: u64 = 100_000;
 
 /// The command through which a job with Hadoop's flags was started.
@@ -26,7 +25,6 @@ pub enum Invocation {
     Hadoop,
 }
 
-/// The settings of a job that follows Hadoop Streaming.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct Streaming {
     pub(crate) invocation: Invocation,
@@ -77,7 +75,6 @@ pub(crate) struct LineFormat {
     pub(crate) key_fields: usize,
 }
 
-/// The compression of the output files.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Codec {
     Deflate,

@@ -56,7 +56,6 @@ fn invalid_data(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> i
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
-/// A file of the input.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct InputFile {
     #[serde(with = "crate::stored_path")]
@@ -81,12 +80,10 @@ pub(crate) struct InputFile {
 }
 
 impl InputFile {
-    /// Whether reading can start in the middle of the file.
     pub(crate) fn is_splittable(&self) -> bool {
         self.compression().is_none() && !self.needs_conversion
     }
 
-    /// The name of the file's compression, if it has one.
     fn compression(&self) -> Option<&'static str> {
         match self.format {
             Format::Plain => self.is_zlib.then_some("zlib"),

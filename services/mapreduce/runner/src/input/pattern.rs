@@ -19,7 +19,6 @@ const MAX_ALTERNATIVES: usize = 10_000;
 /// The names that folders and wildcards leave out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Hidden {
-    /// No name.
     Nothing,
     /// Dot files, and the markers that Hadoop and Spark leave in their output.
     Markers,

@@ -23,7 +23,6 @@ pub struct Unpacked {
     progress: Progress,
 }
 
-/// The settings of one attempt.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct AttemptOptions {
@@ -60,15 +59,12 @@ impl AttemptOptions {
 /// They carry checksums.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Segment {
-    /// The map attempt that made the segment.
     pub made_by: Attempt,
-    /// The file that contains the segment.
     pub path: PathBuf,
     /// The segment's bytes in that file.
     pub range: Range<u64>,
 }
 
-/// The result of an attempt.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Finished {

@@ -51,7 +51,6 @@ impl Bundle {
         Ok(Self { plan, entries })
     }
 
-    /// The number of map tasks.
     pub fn maps(&self) -> u32 {
         self.plan.splits.len() as u32
     }

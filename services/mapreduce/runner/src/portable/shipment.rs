@@ -25,7 +25,6 @@ pub(super) struct Entry {
     /// The path from which the job's submitter first took the file.
     #[serde(with = "crate::stored_path")]
     pub(super) origin: PathBuf,
-    /// The path from which the contents are read.
     #[serde(skip)]
     pub(super) source: PathBuf,
     pub(super) is_executable: bool,

@@ -35,7 +35,6 @@ const INCOMPRESSIBLE: u32 = 15;
 /// The seed of the index's hash. The stored runs of releases up to 0.1.2 have none.
 const INDEX_SEED: u64 = 2;
 
-/// The byte range of a partition in its file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct PartitionRange {
     pub(crate) begin: u64,
@@ -44,7 +43,6 @@ pub(crate) struct PartitionRange {
     pub(crate) bytes: u64,
 }
 
-/// Writes a run.
 pub(crate) struct Writer {
     path: PathBuf,
     file: File,

@@ -91,7 +91,6 @@ impl<'a> Sorter<'a> {
         Self { plain_bytes, ..self }
     }
 
-    /// Takes a record of this partition.
     #[inline]
     pub(crate) fn put(&mut self, partition: u32, key: &[u8], value: &[u8]) -> Try<()> {
         let needed = HEADER_BYTES + key.len() + value.len();

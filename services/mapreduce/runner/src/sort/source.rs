@@ -6,9 +6,7 @@ use synod_mapreduce_core::Failure;
 pub(crate) trait Source {
     /// Moves to the next record, or to the first on the first call. Returns false at the end.
     fn advance(&mut self) -> Result<bool, Failure>;
-    /// The key of the current record.
     fn key(&self) -> &[u8];
-    /// The value of the current record.
     fn value(&self) -> &[u8];
 }
 

@@ -35,7 +35,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// between such searches.
 const WAITING_INTERVAL: Duration = Duration::from_secs(20);
 
-/// A Spark cluster, and the way to submit to it.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Spark {
@@ -64,7 +63,6 @@ pub trait Watcher {
 
 impl Spark {
     /// A cluster whose attempts need no credentials.
-    #[must_use]
     pub fn new(master: String, submit: PathBuf, program: PathBuf) -> Self {
         Self { master, submit, program, variables: Vec::new(), files: Vec::new() }
     }

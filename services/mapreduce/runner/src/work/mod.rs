@@ -34,7 +34,6 @@ const PLAIN_JOB_BYTES: usize = 1 << 30;
 /// Creates the user's map and reduce functions for one task.
 pub(crate) type Factory<'a> = dyn Fn() -> Box<dyn MapReduce> + Sync + 'a;
 
-/// The context of a running attempt.
 pub(crate) struct TaskContext<'a> {
     pub(crate) plan: &'a Plan,
     pub(crate) work: &'a Work,
@@ -96,7 +95,6 @@ impl Progress {
 }
 
 impl TaskContext<'_> {
-    /// Runs the attempt.
     pub(crate) fn run(&self) -> Try<Output> {
         timeout::supervise(self, || match self.work.attempt.task.phase {
             Phase::Map => map::run(self),
@@ -104,7 +102,6 @@ impl TaskContext<'_> {
         })
     }
 
-    /// The path of the attempt's output.
     fn output_path(&self) -> PathBuf {
         self.result.map_or_else(|| self.plan.output_of(self.work.attempt), Path::to_owned)
     }

@@ -36,14 +36,12 @@ pub(super) use records::line_of;
 
 const CHUNK_BYTES: usize = 256 << 10;
 
-/// Whether a program took all of its input.
 enum Fed {
     All,
     /// The program stopped reading after this many bytes.
     Part(u64),
 }
 
-/// The result of running a program.
 struct Ran<T> {
     taken: T,
     counters: Counters,
@@ -378,7 +376,6 @@ pub(super) fn show(context: &TaskContext<'_>, command: &str) -> Try<()> {
     run(context, command, Stdio::inherit(), feed, |_| Ok(())).map(drop)
 }
 
-/// Whether the disk that a file is on is full.
 fn has_no_room(file: &File) -> bool {
     const ROOM_BYTES: u64 = 64 << 10;
     rustix::fs::fstatvfs(file).is_ok_and(|disk| disk.f_bavail * disk.f_frsize < ROOM_BYTES)

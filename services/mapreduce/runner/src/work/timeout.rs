@@ -12,7 +12,6 @@ use synod_mapreduce_client::step::TIMEOUT_EXIT_CODE;
 
 use super::TaskContext;
 
-/// Interval between checks for progress.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs `task`, and exits the process if the task times out.

@@ -52,7 +52,6 @@ struct Store {
     ranges: Mutex<BTreeMap<Fetch, Range<u64>>>,
 }
 
-/// The reason why a batch was not completed.
 enum CopyError {
     Network(io::Error),
     Disk(io::Error),

@@ -138,7 +138,6 @@ fn has_request(buffer: &[u8]) -> bool {
     buffer.split_first().is_some_and(|(length, rest)| rest.len() >= usize::from(*length))
 }
 
-/// The responses to some requests.
 struct Responses {
     bytes: Vec<u8>,
     /// The last segment, if it did not fit into `bytes`.

@@ -10,7 +10,6 @@ use crate::kit::workload::Tasks;
 /// Timeout of the queue's workers. Longer than a leader election takes.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The subject of `synod torture queue`.
 pub(super) static TORTURE: Subject = Subject {
     has_keys: false,
     tenant: Some(&super::tenant::TENANT),

@@ -57,7 +57,6 @@ enum Body {
     Ask(Question),
 }
 
-/// A response of a queue.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
 #[serde(untagged)]
 pub(crate) enum Answer {
@@ -65,7 +64,6 @@ pub(crate) enum Answer {
     Read(QueryAnswer),
 }
 
-/// The state of one client.
 #[derive(Default)]
 pub(crate) struct Worker {
     id: u64,

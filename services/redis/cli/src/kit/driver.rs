@@ -6,7 +6,6 @@ use synod_kit::torture::{Driver, NextRound, Outcome, Pending, Result, Subject};
 
 use super::torture::Cache;
 
-/// The subject of `synod torture cache`.
 pub(super) static TORTURE: Subject = Subject {
     // The cache keeps no data on disks.
     faults: &[Kill, Stop, Partition, Slow, Restart, Churn, Lead],

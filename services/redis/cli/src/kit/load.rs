@@ -7,7 +7,6 @@ use synod_kit::bench::load::Measured;
 use synod_redis_client::{Client, Outcome as Failed};
 use synod_sim::Rng;
 
-/// The prefix of all keys of this load.
 pub const PREFIX: &str = "synod-bench/";
 
 /// The time to live of each key, in seconds. The keys need no removal.
@@ -27,7 +26,6 @@ pub struct Entries {
     pub read_percent: u64,
 }
 
-/// A get or a set.
 #[derive(Clone, Debug)]
 pub struct Call {
     key: String,

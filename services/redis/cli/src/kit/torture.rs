@@ -53,7 +53,6 @@ pub(crate) enum Call {
     Release { lock: u64, token: u64 },
 }
 
-/// The reply to a command.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Answer {
@@ -64,7 +63,6 @@ pub(crate) enum Answer {
     Succeeded(bool),
 }
 
-/// The state of a client.
 pub(crate) struct Caller {
     number: u64,
     calls: u64,
@@ -72,7 +70,6 @@ pub(crate) struct Caller {
     release: Option<Call>,
 }
 
-/// The cache for one round.
 pub(crate) struct Cache {
     prefix: String,
     lists: u64,

@@ -10,7 +10,6 @@ const TOLERANCE_MS: i64 = 500;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lifetime {
-    /// The key does not exist.
     Missing,
     Unlimited,
     /// The key expires at this date, or up to `error_ms` later.

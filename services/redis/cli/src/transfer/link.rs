@@ -18,7 +18,6 @@ pub(super) const MAX_REPLY_BYTES: usize = 128 << 20;
 /// The number of keys in a page of `SCAN`, unless their names are long.
 const MAX_PAGE_KEYS: usize = 2000;
 
-/// A failed exchange.
 #[derive(Debug)]
 pub(super) enum Error {
     /// The server has refused the login, or the user lacks a permission.

@@ -13,7 +13,6 @@ use synod_cli::output::{bytes_as_json, counted};
 
 /// The number of keys that are named for each kind of finding.
 const NAMED_KEYS: u64 = 20;
-/// The number of bytes of a key that are shown.
 const SHOWN_BYTES: usize = 200;
 
 /// A way in which the target differs from what the source's clients rely on.
@@ -86,7 +85,6 @@ pub(super) struct Report {
     pub needs_replace: Vec<u64>,
     /// The number of keys that `--delete-extra` would delete, by database.
     pub would_delete: BTreeMap<u64, u64>,
-    /// The number of keys for each [`Finding`].
     counts: [u64; 5],
     named: Vec<Value>,
 }

@@ -25,7 +25,6 @@ pub(super) fn now_ms() -> i64 {
     synod_io::clock::now().as_millis() as i64
 }
 
-/// A reply to `INFO`.
 #[derive(Default)]
 pub(super) struct Info(pub String);
 
@@ -217,7 +216,6 @@ impl<'a> Server<'a> {
         Ok(filled)
     }
 
-    /// Whether the fields of hashes can have lifetimes.
     pub(super) fn has_field_lifetimes(&self) -> bool {
         self.version >= (7, 4) || self.info.version("valkey_version") >= (9, 0)
     }

@@ -19,7 +19,6 @@ pub enum Signal {
     Grants(Vec<Grant>),
     /// See [`hosted::Message::AuthRequest`].
     AuthRequest {
-        /// The shard's id.
         shard: u32,
         /// The epoch in which the candidate would lead.
         epoch: u64,
@@ -28,7 +27,6 @@ pub enum Signal {
     },
     /// See [`hosted::Message::AuthAck`].
     AuthAck {
-        /// The shard's id.
         shard: u32,
         /// The epoch that the vote is for.
         epoch: u64,

@@ -17,7 +17,6 @@ const SEAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pause before new moves after one was cancelled.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The next step of a move.
 enum Step {
     Wait,
     Seal,

@@ -10,7 +10,6 @@ use super::{Ack, Batch, History, InSync, Position, Replica, Rules, Start};
 /// Maximum time that one tick counts. A primary that was paused must not blame its replicas.
 const MAX_TICK_MS: u64 = 250;
 
-/// The limits of a primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Settings {
     /// A replica that is further behind needs a full copy. The default covers a broken link of
@@ -121,7 +120,6 @@ impl Primary {
         Position { history: self.history, offset: self.backlog.end() }
     }
 
-    /// Switches safe mode on or off.
     pub fn set_safe(&mut self, is_safe: bool) {
         self.is_safe = is_safe;
     }
@@ -200,7 +198,6 @@ impl Primary {
             })
     }
 
-    /// The size of the backlog.
     pub fn backlog_bytes(&self) -> u64 {
         self.backlog.end() - self.backlog.start()
     }
@@ -269,7 +266,6 @@ impl Primary {
         }
     }
 
-    /// Handles a replica's report.
     pub fn acknowledge(&mut self, replica: NodeId, ack: Ack, now_ms: u64) {
         self.tick(now_ms);
         let (Some(index), Some(applied)) = (self.linked(replica), ack.applied) else { return };

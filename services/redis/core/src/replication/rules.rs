@@ -1,7 +1,6 @@
 //! The safety rules of replication. Tests remove each, and must detect the violation.
 
 synod_engine::rules! {
-    /// The safety rules of replication.
     pub trait Rules {
         /// In safe mode, the reply to a write waits until the in-sync replicas have the write.
         fn replies_wait_for_the_replica;

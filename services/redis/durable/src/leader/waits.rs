@@ -13,7 +13,6 @@ use crate::message::{Request, Response};
 #[derive(Debug)]
 pub(super) struct Wait {
     link: LinkId,
-    /// The number of the request.
     id: u64,
     request: Request,
     pub(super) slots: Slots,

@@ -47,7 +47,6 @@ pub(super) struct Cluster {
     pub refusal: Option<Fate>,
     /// Each published message that a node has got.
     pub messages: Vec<(usize, String)>,
-    /// The size of the largest response.
     pub max_response_bytes: usize,
     pub confirmations: usize,
     /// The time that the leader's confirmations take.
@@ -113,7 +112,6 @@ impl Cluster {
         self.settle();
     }
 
-    /// Stops the leader, and elects another.
     pub(super) fn fail_over(&mut self, leader: usize) {
         self.nodes[self.leader].is_stopped = true;
         self.elect(leader);

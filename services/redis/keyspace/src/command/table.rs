@@ -5,14 +5,12 @@ use super::{Command, Flags, Kind};
 macro_rules! commands {
     ($($id:ident $name:literal $kind:ident $group:literal $arity:literal, [$($flag:ident)*]
         ($first:literal, $last:literal, $step:literal);)+) => {
-        /// Identifies a command.
         #[non_exhaustive]
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum Id {
             $(#[doc = concat!("`", $name, "`")] $id,)+
         }
 
-        /// All commands of the cache.
         pub static COMMANDS: &[Command] = &[$(Command {
             id: Id::$id,
             name: $name,

@@ -63,15 +63,11 @@ mod kind {
 /// The value of one key. Decoded members and fields are distinct, and in the payload's order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    /// A string.
     Text(Vec<u8>),
     /// The items of a list, from its head.
     List(Vec<Vec<u8>>),
-    /// The members of a set.
     Set(Vec<Vec<u8>>),
-    /// The fields of a hash, with their values.
     Hash(Vec<(Vec<u8>, Vec<u8>)>),
-    /// The members of a sorted set, with their scores.
     SortedSet(Vec<(Vec<u8>, f64)>),
     /// A stream. Unlike other collections, a stream may be empty.
     Stream(Stream),
@@ -88,11 +84,9 @@ pub struct Stream {
     pub max_deleted_id: u128,
     /// The number of entries that the stream ever had.
     pub entries_added: u64,
-    /// The consumer groups.
     pub groups: Vec<Group>,
 }
 
-/// A consumer group of a stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
     /// The name, unique in the stream.
@@ -125,7 +119,6 @@ pub struct Pending {
     pub id: u128,
     /// The time of the last delivery, in milliseconds since 1970.
     pub delivered_ms: u64,
-    /// The number of deliveries.
     pub deliveries: u64,
 }
 
@@ -136,19 +129,15 @@ pub enum Error {
     /// The version is unknown, or the checksum does not match.
     #[error("ERR DUMP payload version or checksum are wrong")]
     VersionOrChecksum,
-    /// The value is malformed.
     #[error("ERR Bad data format")]
     BadFormat,
     /// The decoded value would exceed the caller's limit.
     #[error("ERR The value in the DUMP payload is too large")]
     TooLarge,
-    /// The value belongs to a Redis module.
     #[error("ERR Bad data format: values of modules are not supported")]
     Module,
-    /// The value is a hash whose fields expire.
     #[error("ERR Bad data format: hashes with field expiry are not supported")]
     FieldExpiry,
-    /// The payload has this unknown type byte.
     #[error("ERR Bad data format: RDB type {0} is not supported")]
     UnknownType(u8),
 }

@@ -69,7 +69,6 @@ impl Default for Registers {
 
 impl Registers {
     /// Decodes a sparse or dense string.
-    /// Errors: fails if `text` is not a valid HyperLogLog.
     pub fn read(text: &[u8]) -> Result<Self, Error> {
         if is_dense(text)? {
             // Three bytes hold four registers.
@@ -160,7 +159,6 @@ impl Registers {
 
 /// Adds `elements` to the string `text`. A missing string is created, even without elements.
 /// A dense string takes constant time per element.
-/// Errors: fails if `text` is not a valid HyperLogLog.
 pub fn add(text: Option<&[u8]>, elements: &[&[u8]]) -> Result<Added, Error> {
     let mut registers = match text {
         Some(text) if is_dense(text)? => return Ok(add_dense(text, elements)),

@@ -41,7 +41,6 @@ const MAX_PATTERN_BYTES: usize = 256;
 /// Maximum length of the slow log. An entry takes up to 5 KiB.
 const MAX_SLOW_COMMANDS: i64 = 10_000;
 
-/// A name and its value.
 pub(crate) type Setting = (&'static str, String);
 
 /// Runs `CONFIG`. `own` are the settings of the mode, and `refusal` returns why one of these cannot

@@ -37,7 +37,6 @@ pub(crate) struct ClientInfo {
     pub(super) remote: String,
     pub(crate) port: PortKind,
     pub(crate) mailbox: Arc<Mailbox>,
-    /// Whether the client watches keys.
     pub(super) is_watching: bool,
     local: String,
     library: String,

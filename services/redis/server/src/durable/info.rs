@@ -68,7 +68,6 @@ impl Node {
         rows.map(|(name, value): (&str, String)| (name.into(), value)).into()
     }
 
-    /// Runs `ROLE`.
     pub(super) fn role(&self, reply: &mut Reply<'_>) {
         let (view, log) = (self.directory.view(), self.log().status().log);
         if !self.is_master() {

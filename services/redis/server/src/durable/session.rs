@@ -76,7 +76,6 @@ impl Drop for ExpectedSubscriber {
     }
 }
 
-/// Whether the leader runs the command.
 fn is_for_leader(command: &Command) -> bool {
     match command.id {
         Id::Ping | Id::Echo | Id::Time => false,

@@ -17,7 +17,6 @@ use super::Control;
 use super::control::State;
 use crate::clock;
 
-/// The [`Lifecycle`] of the cache.
 pub(crate) struct CacheLifecycle(pub(super) Arc<Control>);
 
 /// After `recover` the leader finds that most hosts have left, and starts new shards.

@@ -32,7 +32,6 @@ const UNKNOWN: &[u8] =
 const NO_MEMORY: &[u8] =
     b"-UNKNOWN the replies exceed the node's buffers; send smaller pipelines\r\n";
 
-/// The destination of a request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Target {
     /// The current primary of a slot.
@@ -86,7 +85,6 @@ impl Request {
         }
     }
 
-    /// Whether the request has its final reply.
     pub(super) fn is_finished(&self) -> bool {
         self.reply.is_some()
     }

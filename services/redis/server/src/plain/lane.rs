@@ -56,7 +56,6 @@ impl Route {
     }
 }
 
-/// The result of a lane's attempt.
 pub(super) enum Outcome {
     Reply(Vec<u8>),
     NotRun(Args),

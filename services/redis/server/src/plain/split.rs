@@ -90,7 +90,6 @@ pub(super) enum SplitError {
     CrossSlot(&'static str),
 }
 
-/// Splits a command.
 pub(super) fn split(args: Args) -> Result<Split, SplitError> {
     let (command, slots) = (command(&args), slots(&args));
     if slots.iter().all(|slot| *slot == slots[0]) {
@@ -123,7 +122,6 @@ pub(super) fn split(args: Args) -> Result<Split, SplitError> {
 /// The consequence of running a command twice.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Effect {
-    /// The command changes nothing.
     Read,
     /// The command sets a state that does not depend on the previous one.
     Overwrite,

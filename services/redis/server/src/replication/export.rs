@@ -21,7 +21,6 @@ const MAX_PENDING_BYTES: usize = 64 << 20;
 /// Time that the target has to take one step. It allows for the transfer of the largest key.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A transfer in progress.
 #[derive(Debug)]
 pub(super) struct Export {
     /// The number of the link that carries it.

@@ -75,7 +75,6 @@ pub(super) fn common_slot(
     Ok(common)
 }
 
-/// Whether a command can change keys.
 #[inline]
 pub(super) fn may_write(command: &Command) -> bool {
     command.is_write() || command.is_eval()

@@ -43,9 +43,7 @@ pub enum Step {
 /// A client's request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub struct Call {
-    /// The queue's number.
     pub queue: u64,
-    /// The operation.
     pub step: Step,
 }
 
@@ -68,7 +66,6 @@ impl Call {
         Self { queue: random.below(queues), step }
     }
 
-    /// Whether the call changes nothing.
     pub fn is_read(&self) -> bool {
         matches!(self.step, Step::Read | Step::Count | Step::Peek)
     }

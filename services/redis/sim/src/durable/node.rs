@@ -24,7 +24,6 @@ use super::messages::{FIRST_MESSAGE, Messages, Subscriber};
 use super::observer::{Observer, Overview};
 
 const TICK: Duration = Duration::from_millis(50);
-/// The number of a node's clients.
 const CLIENTS: usize = 2;
 /// Small, so that commands run while a snapshot is written.
 const SNAPSHOT_STEP_BYTES: usize = 40;

@@ -5,7 +5,6 @@ use synod_store_client::Client;
 
 use super::torture::Store;
 
-/// The subject of `synod torture store`.
 pub(super) static TORTURE: Subject = Subject {
     tenant: Some(&super::tenant::TENANT),
     ..Subject::new("store", "The tunable store", || Box::new(Run))

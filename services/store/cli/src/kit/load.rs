@@ -6,13 +6,11 @@ use synod_kit::bench::load::Measured;
 use synod_sim::Rng;
 use synod_store_client::{Call, Client, Error, Operation, Tuning};
 
-/// The prefix of all keys of this load.
 pub const PREFIX: &str = "synod-bench/";
 
 /// The load. Its keys stay, so that a later run meets a store of that size.
 #[derive(Clone, Debug)]
 pub struct Rows {
-    /// The keyspace to use.
     pub keyspace: String,
     /// The replicas that each call waits for.
     pub tuning: Tuning,

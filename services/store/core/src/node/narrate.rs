@@ -92,7 +92,6 @@ fn asked<E: Engine<Message = Message>>(scene: &Scene<'_, E>) -> impl Iterator<It
     groups.into_iter().map(|(verb, nodes)| format!("{verb} {}", all(nodes)))
 }
 
-/// Describes a job that changes the local disk.
 fn stored(job: &Job) -> Option<String> {
     match job {
         Job::Write(address, write) | Job::WriteHint(address, write, _) => {

@@ -44,7 +44,6 @@ impl Poll {
         }
     }
 
-    /// Counts an outcome.
     pub(super) fn count(&mut self, layout: &Layout, from: NodeId, outcome: &Outcome) {
         if let Outcome::Refused(why) = outcome {
             self.failed |= layout.one(from);

@@ -58,7 +58,6 @@ impl Share {
     }
 
     /// Reads the next rows. Returns `None` at the end.
-    /// Fails if the disk fails.
     pub fn next_page(&mut self, disk: &impl Disk) -> Result<Option<Rows>, Fault> {
         if self.unread.is_empty() {
             return Ok(None);

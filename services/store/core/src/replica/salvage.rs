@@ -42,7 +42,6 @@ pub struct Salvage<D> {
 }
 
 impl<D: Disk> Salvage<D> {
-    /// Begins on an empty `disk`.
     pub fn new(disk: D) -> Self {
         Self {
             disk,

@@ -98,7 +98,6 @@ impl Header {
         })
     }
 
-    /// The offset of the value in the batch.
     pub(super) fn value_offset(&self) -> usize {
         START_BYTES + ITEM_HEADER_BYTES + self.key_bytes
     }

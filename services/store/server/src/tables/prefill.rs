@@ -30,10 +30,8 @@ const FIRST_SYNCS: u64 = 16;
 /// The journal to which fjall writes.
 pub(super) struct ActiveJournal {
     pub(super) file: Arc<File>,
-    /// The path of the journal that will follow.
     next: PathBuf,
     syncs: u64,
-    /// Bytes written since the last sync.
     pub(super) unsynced_bytes: u64,
     /// Bytes that can be written before the next fill is due.
     filled_bytes: u64,

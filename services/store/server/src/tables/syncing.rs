@@ -18,7 +18,6 @@ use super::mark::MarkFile;
 const FAST_SYNC: Duration = Duration::from_millis(1);
 const RECENT_SYNCS: u64 = 8;
 
-/// The state that the syncs of one database share.
 pub(super) struct Progress {
     dir: PathBuf,
     /// The last durable mark.

@@ -20,7 +20,6 @@ pub(super) const MAGIC: &[u8] = b"FJL\x03";
 /// The tree in which fjall keeps its own settings.
 const SETTINGS_TREE: &str = "keyspaces/0";
 
-/// The reason why the database cannot be used or verified.
 #[derive(Debug)]
 pub(crate) enum Failure {
     /// A file has changed. The text names it.

@@ -24,13 +24,11 @@ pub(super) const REASON: &str = "REASON_TASK_HEALTH_CHECK_STATUS_UPDATED";
 /// An address of every Linux machine that only a server which listens on all addresses answers at.
 const OTHER_LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
 
-/// The timeout of a check that names none.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Least time after which a check without an answer takes an app's task off the address list. With the
 /// default interval of 2 s, a hung task is off the list after 4 s.
 const MIN_STALL: Duration = Duration::from_secs(2);
 
-/// A failed check.
 enum Failure {
     /// The server runs, but no other machine can reach it. Waiting does not help.
     OnlyLoopback(u16),

@@ -28,7 +28,6 @@ pub(crate) struct Shared {
     pub(crate) home: PathBuf,
     pub(crate) id: ContainerId,
     pub(crate) sandbox: PathBuf,
-    /// The agent's port.
     pub(crate) port: u16,
     pub(crate) setup: Setup,
     pub(super) secrets: Vec<Revealed>,

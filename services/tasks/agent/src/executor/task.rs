@@ -34,7 +34,6 @@ const FAILED: &str = "REASON_COMMAND_EXECUTOR_FAILED";
 type Changes = mpsc::Sender<(TaskId, Status)>;
 type Kills = watch::Receiver<Option<Kill>>;
 
-/// A request to kill a task.
 #[derive(Clone, Copy)]
 pub(super) enum Kill {
     /// Uses this grace period in milliseconds, or else the task's own.

@@ -41,7 +41,6 @@ const BATCH_BYTES: usize = 1 << 20;
 /// Bytes that must arrive within each stall timeout. With the size limit, this bounds a download's time.
 const PROGRESS_BYTES: u64 = 64 << 10;
 
-/// The cause of a failed attempt.
 pub(super) struct Failure {
     why: String,
     /// Whether another attempt may succeed.

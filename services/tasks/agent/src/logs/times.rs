@@ -33,7 +33,6 @@ impl Times {
         file.write_all([offset.to_le_bytes(), at_ms.to_le_bytes()].as_flattened())
     }
 
-    /// The size of the current file.
     pub(super) fn size_bytes(&self) -> u64 {
         fs::metadata(&self.current).map_or(0, |metadata| metadata.len())
     }

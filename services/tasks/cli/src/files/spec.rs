@@ -20,7 +20,6 @@ http:// or https:// URL. Archives are unpacked; jars are not. Options follow a #
   extract=false    copy an archive as it is
   executable=true  make the file executable";
 
-/// One file, folder or archive of an app.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct FileSpec {
     pub(super) source: String,

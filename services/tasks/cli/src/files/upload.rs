@@ -36,7 +36,6 @@ const MAX_RESPONSE_BYTES: usize = 4 << 20;
 /// Maximum rounds of sending. One is enough, unless the cluster drops a stalled upload.
 const MAX_ROUNDS: usize = 3;
 
-/// A file with its digest and its pieces.
 pub(super) struct Upload {
     file: File,
     pub(super) digest: Digest,

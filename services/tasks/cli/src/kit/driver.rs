@@ -7,7 +7,6 @@ use synod_kit::torture::{Driver, NextRound, Outcome, Pending, Result, Subject};
 
 use super::torture::Tasks;
 
-/// The subject of `synod torture tasks`.
 pub(super) static TORTURE: Subject = Subject {
     // The checker observes local processes.
     can_attach: false,

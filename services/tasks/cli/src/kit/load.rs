@@ -18,7 +18,6 @@ use tokio::time::{sleep, timeout};
 /// Interval between two looks at an app. It limits the resolution of the latencies.
 const POLL: Duration = Duration::from_millis(5);
 
-/// The load.
 #[derive(Clone, Debug)]
 pub struct Launches {
     /// The prefix of the apps' names. The client's number follows it.

@@ -71,7 +71,6 @@ impl Agent {
         }
     }
 
-    /// The container in which an executor runs.
     pub fn container_of(&self, executor_key: &(FrameworkId, ExecutorId)) -> Option<ContainerId> {
         let (framework, executor) = executor_key;
         let mut containers = self.state.containers.values().map(|(container, _)| container);

@@ -15,7 +15,6 @@ use crate::{
 /// Number of update uuids kept per task, to detect duplicates.
 const MAX_SEEN: usize = 128;
 
-/// A record in the journal.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Record(pub(super) Change);
 

@@ -18,7 +18,6 @@ const MAX_OFFERS: usize = 50;
 
 /// Resources of one agent that one framework may use until they are taken back.
 #[derive(Clone, Debug)]
-#[expect(missing_docs, reason = "fields are named after what they hold")]
 pub struct Offer {
     pub id: OfferId,
     pub framework: FrameworkId,

@@ -7,7 +7,6 @@ use synod_kit::torture::{Driver, Error, NextRound, Outcome, Pending, Result, Sub
 
 use super::torture::{Vm, check_engine};
 
-/// The subject of `synod torture vm`.
 pub(super) static TORTURE: Subject = Subject {
     runs_on_nodes: false,
     can_attach: false,

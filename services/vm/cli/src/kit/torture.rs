@@ -40,7 +40,6 @@ const MAX_SHORT_PAUSE_MS: u64 = 400;
 /// Time limit for the machine to start and get its first backup.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Interval between calls of `synod vm ps`.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The virtual machine of one round.

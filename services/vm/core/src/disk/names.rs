@@ -11,7 +11,6 @@ const MAX_NAME_BYTES: usize = 255;
 const MAX_PATH_BYTES: usize = 4096;
 const MAX_SYMLINKS: u32 = 40;
 
-/// The result of resolving a path.
 #[derive(Debug)]
 pub(crate) struct Resolved {
     /// The directory and the name in it; `None` if the path ends in `.` or `..`.

@@ -30,7 +30,6 @@ const DEFAULT_MSS: u16 = 536;
 /// The guest's place in the network.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The guest's address.
     pub ip: Ipv4Addr,
     /// The length of the prefix of all clients that the kernel has a route to.
     pub reachable_prefix: u8,
@@ -42,7 +41,6 @@ pub struct Config {
 
 impl Config {
     /// The guest's MAC address: a locally administered one that contains its IP address.
-    #[must_use]
     pub fn mac(&self) -> [u8; 6] {
         let [a, b, c, d] = self.ip.octets();
         [0x02, 0x73, a, b, c, d]
@@ -130,18 +128,15 @@ impl Endpoint {
     }
 
     /// Whether the endpoint has the journal, and handles frames.
-    #[must_use]
     pub fn has_started(&self) -> bool {
         self.has_started
     }
 
     /// Number of established connections.
-    #[must_use]
     pub fn connections(&self) -> usize {
         self.connections.len() - self.half_open.len()
     }
 
-    /// Handles a frame from the network.
     pub fn on_network(&mut self, host: &mut impl Host, frame: &mut [u8]) {
         let segment = match Frame::parse(frame) {
             Some(Frame::Tcp(segment)) => segment,
@@ -162,7 +157,6 @@ impl Endpoint {
         }
     }
 
-    /// Handles a frame from the kernel.
     pub fn on_kernel(&mut self, host: &mut impl Host, frame: &mut [u8]) {
         match Frame::parse(frame) {
             Some(Frame::Tcp(segment)) => {

@@ -22,10 +22,8 @@ const ARP: [u8; 2] = [8, 6];
 const ICMP: u8 = 1;
 const TCP: u8 = 6;
 
-/// Maximum size of a frame.
 pub const MAX_FRAME_BYTES: usize = PAYLOAD + u16::MAX as usize;
 
-/// The flags of a TCP header.
 pub mod flags {
     /// The sender has no more data.
     pub const FIN: u8 = 1;
@@ -42,22 +40,15 @@ pub mod flags {
 pub struct Station {
     /// The MAC address of this end, or of the router that leads to it.
     pub mac: [u8; 6],
-    /// The IPv4 address.
     pub ip: [u8; 4],
-    /// The TCP port.
     pub port: u16,
 }
 
-/// The headers of a TCP segment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Header {
-    /// The sender.
     pub from: Station,
-    /// The receiver.
     pub to: Station,
-    /// The sequence number.
     pub seq: u32,
-    /// The acknowledgement number.
     pub ack: u32,
     /// A set of [`flags`].
     pub flags: u8,

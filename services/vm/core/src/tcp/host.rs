@@ -32,19 +32,15 @@ pub trait Host {
     /// Gives a frame to the kernel. The frame may be lost.
     fn inject(&mut self, frame: &[u8]);
 
-    /// Returns an unpredictable number.
     fn random(&mut self) -> u32;
 
     /// Creates the socket of a connection without sending a segment.
-    /// Fails with [`Broken`] if the socket cannot be created.
     fn open(&mut self, id: StreamId, socket: &Socket) -> Result<(), Broken>;
 
     /// Reads from a socket. Returns `None` if nothing has arrived, and no bytes after a FIN.
-    /// Fails with [`Broken`] if the socket has failed.
     fn read(&mut self, id: StreamId) -> Result<Option<Bytes>, Broken>;
 
     /// Writes to a socket. Returns the number of bytes that had room.
-    /// Fails with [`Broken`] if the socket has failed.
     fn write(&mut self, id: StreamId, data: &[u8]) -> Result<usize, Broken>;
 
     /// Sends a FIN after the written bytes.

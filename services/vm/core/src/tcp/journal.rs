@@ -12,9 +12,7 @@ use crate::{Inbound, Outbound, StreamId, WINDOW_BYTES};
 /// The parameters that a handshake fixes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Handshake {
-    /// The client's addresses.
     pub client: Station,
-    /// The guest's addresses.
     pub guest: Station,
     /// The sequence number of the client's SYN.
     pub client_syn: u32,
@@ -115,7 +113,6 @@ impl Record {
     }
 }
 
-/// The stream that an output is for.
 pub(super) fn connection_of(output: &Outbound) -> Option<StreamId> {
     match *output {
         Outbound::Data(id, _)

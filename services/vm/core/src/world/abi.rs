@@ -12,7 +12,6 @@ pub enum Dialect {
 }
 
 impl Dialect {
-    /// The dialect of this module, if it is one.
     pub fn named(module: &str) -> Option<Self> {
         match module {
             "wasi_snapshot_preview1" => Some(Self::Preview1),
@@ -31,7 +30,6 @@ macro_rules! functions {
         }
 
         impl Function {
-            /// All functions.
             pub const ALL: &[Self] = &[$(Self::$variant),+];
 
             /// The function's import name.
@@ -99,7 +97,6 @@ functions! {
 
 /// The result code of a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "they are POSIX's, with WASI's numbers")]
 pub enum Errno {
     Success = 0,
     Again = 6,

@@ -83,7 +83,6 @@ fn ip_bytes(ip: Ipv4Addr) -> Vec<u8> {
     address_bytes(libc::AF_INET as u16, &[&[0, 0][..], &ip.octets()].concat())
 }
 
-/// A network interface of this machine.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Interface {
     pub(super) index: c_int,

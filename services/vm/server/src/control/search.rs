@@ -22,13 +22,11 @@ const SECOND_OPINION: Duration = Duration::from_millis(500);
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Found {
-    /// The member's report.
     pub report: Report,
     /// The address at which the member answered.
     pub address: SocketAddr,
 }
 
-/// The reason why no member was found.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotFound {

@@ -25,7 +25,6 @@ pub(super) enum Dial {
     Greeting,
 }
 
-/// The result of a stage.
 pub(crate) enum Dialed {
     Connected(TcpStream),
     Answered(Contact, Box<Connection>),

@@ -25,7 +25,6 @@ const LINGER: Duration = Duration::from_secs(30);
 /// Time after which an idle client whose host does not answer has vanished.
 const SILENCE: Duration = Duration::from_secs(60);
 
-/// A new connection of a client.
 pub(super) struct Accepted {
     socket: TcpStream,
     /// The index of the listener.

@@ -27,14 +27,11 @@ use crate::restart::{Election, no_arbiter};
 use crate::wire::{Contact, Run, TIMEOUT, Welcome, with_port};
 use crate::{Arbiter, Error, Home, Image, Result, Ticket};
 
-/// The settings of a virtual machine to run.
 pub struct Plan {
     /// The machine's directory, which the caller has [locked](Home::lock_if_idle). The relay replaces
     /// an earlier guest there, as [`Home::take`] does, once nothing else can keep it from starting.
     pub home: Home,
-    /// The guest to run.
     pub image: Image,
-    /// The replication settings.
     pub config: Config,
     /// The arbiter that decides which replica is live.
     pub arbiter: Arbiter,
@@ -70,7 +67,6 @@ pub enum Ports {
     Closed,
 }
 
-/// The sockets of a relay.
 struct Sockets {
     members: TcpListener,
     /// The address of `members`.

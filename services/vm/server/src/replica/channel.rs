@@ -36,11 +36,9 @@ struct State {
     is_watched: bool,
     /// Whether the guest has ended in a log that it has resumed, and only has its result to deliver.
     has_ended: bool,
-    /// Pending snapshot requests.
     snapshot_requests: Vec<oneshot::Sender<(Bytes, Position)>>,
 }
 
-/// The state of the guest's thread.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Activity {
     #[default]

@@ -41,7 +41,6 @@ fn log_name(id: NodeId) -> String {
     format!("replica-{}.log", id.0)
 }
 
-/// The path of a replica's stored log.
 pub(super) fn log_path(home: &Home, id: NodeId) -> PathBuf {
     home.dir.join(log_name(id))
 }

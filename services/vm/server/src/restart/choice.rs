@@ -10,7 +10,6 @@ use super::ANY_RESTART;
 use crate::Result;
 use crate::log::{Reader, Role};
 
-/// A summary of one stored log.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Summary {
     pub(crate) path: PathBuf,

@@ -16,7 +16,6 @@ use synod_zookeeper_sim::history::{self, Answer, Call, EPHEMERALS_END, Reply};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
-/// The subject of `synod torture zookeeper`.
 pub(super) static TORTURE: Subject = Subject {
     tenant: Some(&super::tenant::TENANT),
     ..Subject::new("zookeeper", "ZooKeeper's protocol, with sessions that move and expire", || {

@@ -16,7 +16,6 @@ const STYLE: &str = "body{font:14px/1.5 sans-serif;max-width:1100px;margin:2em a
     border-bottom:1px solid #ddd}.ok{color:#176b2c}.bad{color:#a11}\
     pre{background:#f6f6f6;padding:1em;overflow:auto}svg{display:block;margin:1em 0}";
 
-/// Renders the page of a report.
 pub(super) fn render(report: &Report) -> String {
     let mut html = String::new();
     write_page(&mut html, report).expect("writing to a string cannot fail");

@@ -83,7 +83,6 @@ impl Leader {
         self.link_closed(peer);
     }
 
-    /// Sends a heartbeat to all followers.
     pub(crate) fn heartbeat<R: Rules>(
         &mut self,
         state: &mut State<R>,

@@ -81,7 +81,6 @@ struct NetworkArgs {
     json: bool,
 }
 
-/// Runs `synod cast`.
 pub fn run(what: Cast, log_format: LogFormat) -> Result<Exit> {
     start_logging(log_format, "warn")?;
     match what {

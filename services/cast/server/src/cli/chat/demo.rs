@@ -33,7 +33,6 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// the demo waits for.
 const FAILURE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// An event from one of the members, with its index.
 enum MemberEvent {
     Shown(usize, Shown),
     Ended(usize, Result<Report>),

@@ -87,7 +87,6 @@ pub struct ChatArgs {
     json: bool,
 }
 
-/// Runs `synod chat`.
 pub fn run(args: &ChatArgs, log_format: LogFormat) -> Result<Exit> {
     start_logging(log_format, "warn")?;
     let run = async {

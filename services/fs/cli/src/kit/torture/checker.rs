@@ -13,7 +13,6 @@ use synod_error::{Context, ErrorMessage, bail, message};
 
 use super::contents::{Name, Usage};
 
-/// A call of a client.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Call {
     pub(super) name: Name,
@@ -33,7 +32,6 @@ pub(super) enum Action {
     ReadSnapshot,
 }
 
-/// The response to a call.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Answer {

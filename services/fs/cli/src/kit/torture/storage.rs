@@ -52,7 +52,6 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    /// The disk's id, once it has joined the cluster.
     pub(super) fn id(&self) -> Option<u64> {
         let owner = std::fs::read_to_string(self.dir.join("owner")).ok()?;
         owner.split(' ').nth(1)?.parse().ok()

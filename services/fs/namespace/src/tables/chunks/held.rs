@@ -11,7 +11,6 @@ use crate::chunks::Handle;
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Load {
-    /// The number of chunks.
     pub chunks: u64,
     /// The sum of their lengths.
     pub bytes: u64,

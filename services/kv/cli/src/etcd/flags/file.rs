@@ -11,7 +11,6 @@ use yaml_rust2::{Yaml, YamlLoader};
 use super::Flags;
 use super::table::{self, Syntax};
 
-/// Maximum size of the file.
 const MAX_BYTES: u64 = 1 << 20;
 
 /// YAML's key that includes another map. Skipping it could drop the demand for certificates.
@@ -34,7 +33,6 @@ const TLS_KEYS: [(&str, &str, &str); 10] = [
 ];
 
 impl Flags {
-    /// Adds the settings of the file at `path`.
     pub(super) fn read_file(&mut self, path: &str) -> Result<(), ErrorMessage> {
         let about = |why: &dyn std::fmt::Display| message!("--config-file {path}: {why}");
         let mut bytes = Vec::new();

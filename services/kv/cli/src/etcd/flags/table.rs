@@ -126,7 +126,6 @@ pub(super) const GATES: [&str; 7] = [
     "TxnModeWriteWithSharedBuffer",
 ];
 
-/// One flag of the table.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Flag {
     /// The name without `experimental-`.

@@ -11,7 +11,7 @@ use synod_cluster::config::LimitSettings;
 use synod_cluster::directory::MEMBER_NODE_DIR;
 use synod_codec::Hash;
 use synod_consensus::{Epoch, Index, Membership, StateMachine};
-use synod_engine::{SmallMap, ClusterId, NodeId};
+use synod_engine::{ClusterId, NodeId, SmallMap};
 use synod_engines::EngineName;
 use synod_error::{ErrorMessage, bail};
 use synod_kv_core::Store;

@@ -31,7 +31,6 @@ pub(crate) use native::Native;
 const HOLDERS: usize = 6;
 /// The first watcher reconnects only after failures, so that it sees an expiry without delay.
 const WATCHERS: usize = 3;
-/// Pause after a failed request.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 const COMPACTION_INTERVAL: Duration = Duration::from_secs(1);
 /// Allowed speed of the servers' clocks above that of this machine, in millionths.
@@ -67,7 +66,6 @@ pub(crate) enum Request {
     Compact { revision: u64 },
 }
 
-/// The reason why a request failed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Failed {
     LeaseNotFound,
@@ -75,7 +73,6 @@ pub(crate) enum Failed {
     Other,
 }
 
-/// The running clients.
 pub(super) struct LeaseClients {
     shared: Arc<Shared>,
     kv: KvClient,

@@ -17,10 +17,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// An operation of a history.
 type Recorded = Operation<Input, Output>;
 
-/// The running watchers.
 pub(super) struct Watchers {
     watching: JoinSet<Result<Received, WatchError>>,
     /// The revision at which the watchers may stop, once known.
@@ -39,7 +37,6 @@ impl Progress {
     }
 }
 
-/// The events that one watcher received.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Received {
     /// The first revision that the watch covers.

@@ -99,7 +99,6 @@ impl<L: ReplicatedLog> Workload<L, Replica<Lines>> for Asker {
     }
 }
 
-/// The cluster of a story.
 pub(crate) struct Stage<L: Wired> {
     pub(crate) sim: Sim<L, Replica<Lines>, L::Invariants, Asker>,
     count: u64,
@@ -194,7 +193,6 @@ impl<L: Wired<Rules = Without>> Stage<L> {
         self.leader_of(&all)
     }
 
-    /// The contact details of a node.
     pub(crate) fn contact(&self, node: NodeId) -> Contact {
         self.sim.workload().contacts[&node].clone()
     }
@@ -212,7 +210,6 @@ impl<L: Wired<Rules = Without>> Stage<L> {
         self.ask(node, Call::Write(Bytes::from(line.into())))
     }
 
-    /// The response to a request, if it has arrived.
     pub(crate) fn answer(&self, ticket: Ticket) -> Option<&Reply> {
         self.sim.workload().answers.get(&ticket)
     }

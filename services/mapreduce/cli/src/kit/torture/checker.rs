@@ -14,7 +14,6 @@ const KEYS: u64 = 100;
 /// The counter to which the map program adds each record.
 const COUNTER: &str = "torture,records";
 
-/// The correct result of a job.
 pub(super) struct Expected {
     /// The sorted lines of the output: each key with the number and the sum of its values.
     lines: Vec<String>,

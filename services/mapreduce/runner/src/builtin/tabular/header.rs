@@ -9,7 +9,6 @@ use crate::builtin::pattern::to_utf8;
 /// Number of records that are compared with the first.
 pub(super) const SAMPLE_RECORDS: usize = 30;
 
-/// One of the first records of a file.
 pub(super) struct Row {
     pub(super) start: usize,
     pub(super) end: usize,

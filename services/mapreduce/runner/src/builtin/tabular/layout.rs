@@ -22,7 +22,6 @@ const HEAD_BYTES: u64 = 256 << 10;
 const SEPARATORS: [u8; 4] = [b',', b'|', b';', b'\t'];
 const NO_RECORD: &str = "the first 256 KiB hold no complete record";
 
-/// The structure of one file.
 pub(super) struct Layout {
     pub(super) syntax: Syntax,
     /// Length of the text before the first record, without the byte order mark.

@@ -8,7 +8,6 @@ use crate::builtin::items::field;
 use crate::functions::without_cr;
 use crate::input::BYTE_ORDER_MARK;
 
-/// A row that cannot be read.
 pub(super) enum BadRow {
     /// The next row can still be read.
     Content(String),
@@ -49,7 +48,6 @@ impl<'a> Rows<'a> {
         }
     }
 
-    /// The offset of the current row.
     pub(super) fn start(&self) -> usize {
         self.start
     }

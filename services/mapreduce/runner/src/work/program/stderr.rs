@@ -18,7 +18,6 @@ const MAX_LOG_BYTES: u64 = 4 << 20;
 const MAX_LINE_BYTES: u64 = 16 << 10;
 const LAST_LINES: usize = 12;
 
-/// The information gathered from standard error.
 #[derive(Default)]
 pub(super) struct Summary {
     pub(super) counters: Counters,

@@ -38,7 +38,6 @@ use output::OutputFile;
 /// Takes a key and a value. The value is `None` for a line without a separator.
 type Put<'a> = dyn FnMut(&[u8], Option<&[u8]>) -> Try<()> + 'a;
 
-/// Runs a map task.
 pub(super) fn map(
     context: &TaskContext<'_>,
     streaming: &Streaming,

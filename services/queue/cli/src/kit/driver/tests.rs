@@ -26,7 +26,6 @@ use crate::kit::workload::Tasks;
 
 const WORKER_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// A bug injected into the mock node.
 #[derive(Clone, Copy, PartialEq)]
 enum Fault {
     /// Acknowledges a task but does not store it.

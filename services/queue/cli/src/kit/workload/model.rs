@@ -6,7 +6,6 @@
 use serde::{Deserialize, Serialize};
 use synod_harness::workload::objects::Object;
 
-/// The state of one task.
 #[derive(Clone, Copy, Default, PartialEq, Hash, Debug)]
 pub(crate) struct Task {
     phase: Phase,

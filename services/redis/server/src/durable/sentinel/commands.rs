@@ -136,7 +136,6 @@ fn check_quorum(view: Option<&View>, reply: &mut Reply<'_>) {
 }
 
 impl Session {
-    /// Runs `SENTINEL`.
     pub(super) async fn sentinel(&mut self, args: &[&[u8]], out: &mut Vec<u8>) {
         let (node, name) = (self.node.clone(), subcommand(args));
         let reply = &mut Reply::new(out, self.client.protocol);

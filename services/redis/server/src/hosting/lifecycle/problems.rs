@@ -99,7 +99,6 @@ pub(super) fn of_splitting(map: &Map) -> Option<Problem> {
     })
 }
 
-/// The problems of the whole cache.
 pub(super) fn of_cache(map: &Map, state: &State, now: Instant) -> Vec<Problem> {
     let history = &state.history;
     if map.version == 0 {

@@ -172,7 +172,6 @@ fn describe_stall(cluster: &Cluster, app: &App) -> Failure {
     }
 }
 
-/// A duration for messages.
 pub(super) fn duration(ms: u64) -> String {
     if ms.is_multiple_of(1_000) { format!("{} s", ms / 1_000) } else { format!("{ms} ms") }
 }
