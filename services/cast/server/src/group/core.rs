@@ -156,6 +156,8 @@ impl Core {
         self.host.step(clock.now(), Input::Start);
         if let Err(error) = udp::run(&mut self, clock, &mut requests, decode).await {
             self.out.end = Some(Err(error.into()));
+            // The requests of the interrupted turn still have effects.
+            let _ = self.end_turn(clock.now());
         }
         if self.out.end.is_some() {
             self.finish(clock, requests).await;
