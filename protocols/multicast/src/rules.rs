@@ -13,7 +13,6 @@ macro_rules! rules {
         /// The names of the rules, in the order of their numbers.
         pub const RULES: &[&str] = &[$(stringify!($rule)),+];
 
-        /// The description of each rule, in the same order.
         pub const MEANINGS: &[&str] = &[$($meaning),+];
 
         #[allow(non_camel_case_types)]

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::Index;
-use synod_engine::{NodeId, Token, Unchecked, Without};
+use synod_engine::{SmallMap, NodeId, Token, Unchecked, Without};
 use synod_lifecycle::FeatureLevel;
 use synod_sim::{ClientId, Mix, Plan, Sim, Span};
 use synod_tasks_core::master::{Input, Output};
@@ -83,7 +83,7 @@ impl Simulation {
                 .iter()
                 .map(|_| MasterNode::new(Replicated::new(policy).with_rules(rules), Index::ZERO))
                 .collect(),
-            clocks: BTreeMap::new(),
+            clocks: SmallMap::new(),
             log: Log::new(masters[0]),
             nodes: Arc::new(Nodes {
                 members: members.collect(),
