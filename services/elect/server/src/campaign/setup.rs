@@ -49,8 +49,12 @@ struct NodeSetup {
 /// Joins the election of the configured algorithm.
 pub(super) fn start(config: &Config, options: &CampaignOptions) -> Result<Campaign, Error> {
     let peers = config.find_peers(options.key.as_ref())?;
-    let (address, ids) = (peers.address(config.id)?, peers.addresses.keys());
+    let address = peers.address(config.id)?;
+
+    // The cluster's id is stored, and peers compare it, so this text must never change.
+    let ids: Vec<&NodeId> = peers.addresses.keys().collect();
     let name = format!("elect {} {:?} {ids:?}", config.name, config.algorithm);
+
     // An unusable directory is reported when the node starts on it.
     let recorded = Note::epochs_above(&config.dir).read().ok().flatten().unwrap_or(0);
     let setup = NodeSetup {
