@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_consensus::Index;
-use synod_engine::{SmallMap, NodeId, Token, Unchecked, Without};
+use synod_engine::{NodeId, SmallMap, Token, Unchecked, Without};
 use synod_lifecycle::FeatureLevel;
 use synod_sim::{ClientId, Mix, Plan, Sim, Span};
 use synod_tasks_core::master::{Input, Output};
