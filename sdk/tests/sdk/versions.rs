@@ -301,8 +301,10 @@ async fn a_backup_and_a_survivor_of_an_earlier_version_are_migrated() {
     let file = group.dir.path().join("backup");
     group.nodes[&1].backup(&file).await.unwrap();
     group.replace(1, NEW).await;
+
+    // Without node 3, the command is acknowledged only once it is on the disk of node 1.
+    group.stop(3).await;
     group.enrol("c").await;
-    group.points(1).await;
     group.nodes.clear();
 
     // The survivor has skipped a command, which only the earlier program can apply.
