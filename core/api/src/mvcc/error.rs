@@ -17,8 +17,10 @@ pub enum Error {
          and running"
     )]
     NotUpgraded,
+    /// A single key is empty.
     #[error("a key must not be empty")]
     EmptyKey,
+    /// A key and its value exceed [`MAX_PAIR_BYTES`].
     #[error("a key and its value have at most {MAX_PAIR_BYTES} bytes")]
     TooLarge,
     /// A transaction exceeds [`MAX_TXN_ACTIONS`], counted as in etcd.
@@ -27,23 +29,34 @@ pub enum Error {
          over its levels of nesting"
     )]
     TooManyOps,
+    /// A transaction may set a key twice, or set and delete it.
     #[error("a transaction sets each key at most once, and deletes none that it sets")]
     DuplicateKey,
     /// A put keeps the value or the lease of a key that does not exist.
     #[error("the key does not exist")]
     KeyNotFound,
+    /// The revision is no longer retained.
     #[error("the revision is compacted; the oldest readable one is {oldest}")]
-    Compacted { oldest: Revision },
+    Compacted {
+        /// The oldest readable revision.
+        oldest: Revision,
+    },
+    /// The store has not reached the revision.
     #[error("the store has not reached the revision")]
     FutureRevision,
+    /// The lease does not exist.
     #[error("the lease does not exist or has expired")]
     LeaseNotFound,
+    /// A lease with this id exists.
     #[error("a lease with this id exists")]
     LeaseExists,
+    /// The time to live exceeds [`MAX_TTL_S`].
     #[error("a lease lasts at most {MAX_TTL_S} seconds")]
     TtlTooLarge,
+    /// The alarm [`NoSpace`](super::Alarm::NoSpace) is raised, or the memory quota is used up.
     #[error("the alarm NOSPACE is raised, or the memory quota is used up")]
     NoSpace,
+    /// The alarm [`Corrupt`](super::Alarm::Corrupt) is raised.
     #[error("the alarm CORRUPT is raised")]
     Corrupt,
     /// The request examines too many keys. Any single range is within the limit.
@@ -52,8 +65,10 @@ pub enum Error {
     /// The answer exceeds [`MAX_ANSWER_BYTES`], the limit of the native protocol.
     #[error("the answer would exceed {MAX_ANSWER_BYTES} bytes; request fewer keys")]
     AnswerTooLarge,
+    /// A read contains a put or a deletion.
     #[error("a read must not contain a put or a deletion")]
     NotReadOnly,
+    /// A setting is outside its bounds.
     #[error("the setting is outside its bounds")]
     BadSetting,
     /// An import found keys or leases in the store, or a revision above its own.
