@@ -25,7 +25,7 @@ pub struct Bucket {
     pub exposure: Exposure,
 }
 
-/// All that is public in one bucket. `doctor --json` prints only this part.
+/// The public access to one bucket. `doctor --json` prints only this part.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Exposure {
     pub name: String,
